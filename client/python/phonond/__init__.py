@@ -39,8 +39,8 @@ from .connections import configure
 from .election import Election
 from .exceptions import (
     AlreadyLocked, BackPressureError, ClosedError, ConfigError, DeadLetterError, DisRefError, EncodingError, LostError,
-    MismatchError, NotAcquiredError, NotAppliedError, PendingError, PermanentError, PhononError, ReentrantCallError,
-    SessionLostError, SourceLostError, TooLargeError, UnknownOutcomeError)
+    MismatchError, NotAcquiredError, NotAppliedError, PartlyMergedError, PendingError, PermanentError, PhononError,
+    ReentrantCallError, SessionLostError, SourceLostError, TooLargeError, UnknownOutcomeError)
 from .lock import Lock
 from .model import Model
 from .process import Process
@@ -55,7 +55,7 @@ __all__ = [
     "Aggregator", "AlreadyLocked", "BackPressureError", "Client", "ClosedError", "Completion", "ConfigError",
     "ConflictFreeUpdate", "DeadLetterError", "DisRefError", "Election", "EncodingError", "Lock", "LogLine",
     "LostError", "LruCache", "MismatchError", "Model", "NotAcquiredError", "NotAppliedError", "PHONON_NAMESPACE",
-    "PendingError", "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference", "Semaphore",
-    "SessionLostError", "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update", "configure",
-    "fields", "registry",
+    "PartlyMergedError", "PendingError", "PermanentError", "PhononError", "Process", "ReentrantCallError", "Reference",
+    "Semaphore", "SessionLostError", "SourceLostError", "TTL", "TooLargeError", "UnknownOutcomeError", "Update",
+    "configure", "fields", "registry",
 ]

@@ -152,6 +152,7 @@ class Aggregator(Generic[V]):
 
         self.name = name
         self.client = connections._resolve(client)
+        self.client._pool.require_database("an aggregator")
         self._schema = Schema(name, fields, columns)
         for column in columns:
             if column in fields:

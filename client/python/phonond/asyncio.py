@@ -165,6 +165,10 @@ class LruCache:
     def max_entries(self, count: int) -> None:
         self._sync.max_entries = count
 
+    @property
+    def unmerged_age(self) -> float:
+        return self._sync.unmerged_age
+
     def get(self, key: Any) -> Update:
         return self._sync.get(key)
 
@@ -354,6 +358,16 @@ class Election:
     async def leader(self) -> Optional[str]:
         """Returns the leader's value, or None if there is no leader."""
         return await call(self._sync.leader)
+
+    async def observe(self) -> AsyncIterator[Optional[str]]:
+        """Use it in async for: see phonond.Election.observe."""
+        leaders = self._sync._leaders()
+        last: object = ...
+        while True:
+            leader = await call(leaders.__next__)
+            if leader != last:
+                yield leader
+            last = leader
 
 
 class Process:

@@ -14,11 +14,12 @@ from ._internal.runtime.claims import Claim
 from ._internal.runtime.clock import Backoff, now
 from ._internal.transport.pool import SMALLEST_ARGUMENT_LIMIT
 from ._internal.updates import differences, merging, outbox
+from ._internal.updates.checkpoints import Checkpoints
 from ._internal.updates.delivery import Change, Delivery, Failures, Goal, Outcome
 from ._internal.updates.upkeep import Upkeep
 from .exceptions import (
-    BackPressureError, CacheError, EncodingError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
-    UnknownOutcomeError)
+    BackPressureError, CacheError, EncodingError, NotAppliedError, PartlyMergedError, PhononError, ReentrantCallError,
+    TooLargeError, UnknownOutcomeError)
 from .update import Update
 
 __all__ = ["CacheError", "LruCache"]
@@ -35,12 +36,15 @@ _SMALLEST_LIMIT = 100
 class LruCache:
     """A thread-safe write-back cache that merges updates with the same key.
 
+    Within five seconds, a checkpoint merges each change into its record in the background, and keeps the reference. So
+    a worker that is killed loses only its last changes, provided that it keeps up: see unmerged_age.
+
     An update is flushed when it has been unchanged for its soft_session, when its hard_session elapses, when it is the
     least recently used of more than max_entries, when expire is called, or when its process is closed.
 
     A full cache evicts 1 % of its updates. set first flushes the cached update of its key if that has another
-    collection, or would become too large. An update starts a record of its own if the merged record would be too large,
-    or if its merge has conflicted with others for a second.
+    collection or type, or would become too large. An update starts a record of its own if the stored one has another
+    type, if the merged record would be too large, or if its merge has conflicted with others for a second.
 
     A worker keeps up to 10,000 merged records in memory while they wait for execute. It forgets older ones, which are
     taken over later. But it keeps updates with attributes that their records do not hold, and set then waits for room.
@@ -64,6 +68,7 @@ class LruCache:
         self._forced: "OrderedDict[Any, Optional[Update]]" = OrderedDict()
         self._outboxes: "weakref.WeakSet[outbox.Outbox]" = weakref.WeakSet()
         self._upkeep = Upkeep(self)
+        self._checkpoints = Checkpoints()
 
     _forked = _reset  # the parent process owns the updates and merges them
 
@@ -75,6 +80,15 @@ class LruCache:
 
     size = __len__
 
+    @property
+    def unmerged_age(self) -> float:
+        """The age of the oldest change that is not known to be safe in the cluster, in seconds, or 0 if there is none.
+
+        It stays below five unless the cluster is unavailable, or the changes come faster than checkpoints.
+        """
+        oldest = min((at for each in self._snapshot() if (at := each.oldest_change()) is not None), default=None)
+        return 0.0 if oldest is None else now() - oldest
+
     def set(self, key: Any, val: Update) -> Optional[bool]:
         """Merges an update into the cached update with the same key, or adds it.
 
@@ -83,7 +97,10 @@ class LruCache:
         """
         if val._id is None:
             val._id = key
-        size = val._check_mergeable()
+        try:
+            size = val._check_mergeable()
+        except UnknownOutcomeError as error:
+            raise _rejected(error) from error
         own = val._delivery
         if own is not None and own.frozen:  # merging it into another update could count it twice
             outbox.raise_first(self._flush([own], Goal.MERGE))
@@ -96,7 +113,10 @@ class LruCache:
             return None
 
         val._carrier = None
-        entry = self._add_or_combine(key, val, size)
+        try:
+            entry = self._add_or_combine(key, val, size)
+        except UnknownOutcomeError as error:
+            raise _rejected(error) from error
         if entry is None:
             return True
 
@@ -127,20 +147,25 @@ class LruCache:
             elif entry.outcome is not None:
                 self._remove(entry)
             elif not self._admits(entry, val, size):
-                failures = self._flush([entry], Goal.MERGE)
-                if entry.outcome is None:
-                    raise NotAppliedError(f"update rejected: the cached update of {key!r} must be merged first, "
-                                          f"which failed: {failures.get(entry)}") from failures.get(entry)
+                self._flush_first(entry, Goal.MERGE)
             elif self._combine(entry, val, size):
                 return entry
             elif entry.mutex.taken_by_caller():
                 raise ReentrantCallError(f"a signal handler or callback cannot set {key!r} while it is being changed")
+            elif _may_replace(entry, val):
+                if self._add(key, val, size, entry):
+                    return None
             elif entry.frozen and not entry.mutex.taken():
-                failures = self._flush([entry], Goal.TRY)
-                if entry.outcome is None:
-                    outbox.raise_first(failures)
+                self._flush_first(entry, Goal.TRY)
             elif not backoff.sleep():
                 raise PhononError(f"update rejected: timed out waiting for another thread to release {key!r}")
+
+    def _flush_first(self, entry: Delivery, goal: Goal) -> None:
+        """Flushes an entry that is in the way of an update. Its error says nothing about that update."""
+        error = self._flush([entry], goal).get(entry)
+        if entry.outcome is None and error is not None:
+            raise NotAppliedError(f"update rejected: the cached update of {entry.key!r} must be merged first, which "
+                                  f"failed: {error}") from error
 
     def _set_without_waiting(self, key: Any, val: Update) -> Optional[bool]:
         """Like set, for an event loop. Returns None, and does nothing, if set might block."""
@@ -156,7 +181,7 @@ class LruCache:
         entry = self._entries.get(key)
         if entry is not None:
             limit = val._process._session.client.accepted_size
-            fits = entry.size + size <= limit and _same_collection(entry.update, val)
+            fits = entry.size + size <= limit and _same_record(entry.update, val)
             return False if fits and self._combine(entry, val, size) else None
         if self._reason_to_wait(val) is not None:
             return None
@@ -188,8 +213,11 @@ class LruCache:
             return None
         return "too many records are waiting for execute"
 
-    def _add(self, key: Any, val: Update, size: int) -> bool:
-        """Adds an update. Returns False if another thread added the key first."""
+    def _add(self, key: Any, val: Update, size: int, replaced: Optional[Delivery] = None) -> bool:
+        """Adds an update. Returns False if another thread added the key first.
+
+        :param replaced: the entry of the key, if that is being merged
+        """
         delivery = val._delivery
         if delivery is None or delivery.outcome is not None or delivery.cache is not None:
             delivery = val._new_delivery()
@@ -205,11 +233,16 @@ class LruCache:
             delivery.prepare()
             self._outboxes.add(cast(outbox.Outbox, delivery.outbox))
             with self._mu:
-                if key in self._entries:
+                if self._entries.get(key) is not replaced:
                     return False
                 delivery.key = key
                 delivery.size = size
-                if self._entries.setdefault(key, delivery) is not delivery:
+                delivery.changed_at = now()
+                if replaced is not None:
+                    delivery.previous, replaced.previous = replaced, None
+                    self._entries[key] = delivery
+                    self._entries.move_to_end(key)
+                elif self._entries.setdefault(key, delivery) is not delivery:
                     return False
                 delivery.cache = self
             if not val._kind().background:
@@ -219,6 +252,7 @@ class LruCache:
         if val._kind().background:
             self._upkeep.acquire(delivery)
         self._upkeep.schedule(val)
+        self._checkpoints.schedule(delivery)
         if len(self._entries) > self.max_entries:
             self._upkeep.evict()
         return True
@@ -236,7 +270,7 @@ class LruCache:
 
     def _admits(self, entry: Delivery, val: Update, size: int) -> bool:
         """Whether an update belongs in an entry, and the result could be sent. Otherwise the entry must leave first."""
-        if not _same_collection(entry.update, val):
+        if not _same_record(entry.update, val):
             return False
         client = val._process._session.client
         if entry.size + size <= client.accepted_size or entry.update is val or entry.outbox.session.closed:
@@ -246,6 +280,7 @@ class LruCache:
         with claim.running:
             if not entry.mutex.take(claim) or entry.frozen:
                 return True  # _combine waits
+            entry.show()
             entry.size = _update_of(entry)._checked_size()
 
         try:
@@ -270,18 +305,11 @@ class LruCache:
             if entry.frozen:
                 return False
 
-            ours = entry.update._kind()
-            theirs = val._kind()
-            if ours is not theirs and (ours.named or theirs.named) and not ours.accepts(theirs.type):
-                raise EncodingError(f"{entry.key!r} holds an update of type {ours.type!r}, not {theirs.type!r}: use "
-                                    "another key, or the same phonond_type")
-            if ours is not theirs:
-                ours.note_merge(theirs.type, val.resource_id)
-
             entry.raised = False
             self._touch(entry)
+            self._checkpoints.schedule(entry)
+            entry.add(val)
             if entry.update is not val:
-                entry.outbox.session.call(entry.update.refresh, val)
                 val._carrier = entry
                 entry.size += size
         self._upkeep.schedule(entry.update)
@@ -324,12 +352,13 @@ class LruCache:
         return [each for each in oldest if each.retry_at <= at]
 
     def _remove(self, delivery: Delivery) -> None:
-        if self._entries.get(delivery.key) is not delivery:
+        """Removes an entry, or notes the outcome of the previous of one."""
+        if self._entries.get(delivery.key) is not delivery and delivery.outcome is not Outcome.UNKNOWN:
             return
         with self._mu:
+            if delivery.outcome is Outcome.UNKNOWN and not delivery.finished and delivery not in self._given_up:
+                self._given_up.append(delivery)
             if self._entries.get(delivery.key) is delivery:
-                if delivery.outcome is Outcome.UNKNOWN and delivery not in self._given_up:
-                    self._given_up.append(delivery)
                 if delivery.update._forced:
                     self._note_forced(delivery.key, _update_of(delivery))
                 self._entries.pop(delivery.key, None)
@@ -345,15 +374,21 @@ class LruCache:
             return list(self._entries.values())
 
     def get(self, key: Any) -> Update:
-        """Returns the cached update and marks it as used. Raises KeyError if there is none."""
+        """Returns the cached update, with the changes that checkpoints have merged, and marks it as used.
+
+        Raises KeyError if there is none.
+        """
         entry = self._entries[key]
         self._touch(entry)
-        return _update_of(entry)
+        self._checkpoints.schedule(entry)  # the application may change the object
+        return _shown(entry)
 
     def items(self) -> List[Tuple[Any, Update]]:
-        """Returns the (key, update) pairs that are certainly not merged yet."""
-        unmerged = [each for each in self._snapshot() if each.outcome is None and not each.frozen]
-        return [(each.key, _update_of(each)) for each in unmerged]
+        """Returns the (key, update) pairs with the changes that are certainly not merged yet."""
+        entries = self._snapshot()
+        for each in entries:
+            _shown(each)
+        return [(each.key, cast(Update, change)) for each in entries for change in each.unmerged()]
 
     def unknown(self, clear: bool = False) -> List[Tuple[Any, Update]]:
         """Returns the (key, update) pairs whose merge outcome is unknown.
@@ -364,24 +399,50 @@ class LruCache:
         :param clear: whether to forget the updates that are not retried because their receipts have expired
         """
         with self._mu:
-            found = self._given_up + [each for each in self._snapshot() if each.frozen]
+            cached = [part for each in self._snapshot() for part in (each.previous, each) if part is not None]
+            found = self._given_up + [each for each in cached if each.frozen and not each.is_safe()]
             if clear:
                 self._given_up = []
-        return [(each.key, _update_of(each)) for each in found]
+        return [(each.key, cast(Update, each.change)) for each in found]
 
     def pop(self, key: Any) -> Update:
-        """Removes and returns an update without merging it. Raises KeyError if there is none."""
+        """Removes and returns an update without merging it. Raises KeyError if there is none.
+
+        If a checkpoint has merged changes of it, pop removes it too, but raises PartlyMergedError, whose attribute
+        unmerged has the others.
+        """
         entry = self._entries[key]
+        backoff = Backoff(entry.outbox.session.wait_limit, 0.0001, 0.05)
+        while (unmerged := self._withdraw(entry)) is None:
+            if (previous := entry.unmerged_previous()) is not None and previous.frozen:
+                outbox.raise_first(self._flush([previous], Goal.MERGE))
+            elif entry.leaving() or entry.mutex.taken_by_caller() or not backoff.sleep():
+                raise UnknownOutcomeError(f"{entry.update.resource_id} is being merged")
+
+        self._flush([entry], Goal.ATTEMPT)
+        if entry.partly_merged:
+            error = PartlyMergedError(f"a checkpoint has merged earlier changes of {entry.update.resource_id}")
+            error.unmerged = unmerged[0] if unmerged else None
+            raise error
+        return cast(Update, unmerged[0])
+
+    def _withdraw(self, entry: Delivery) -> Optional[List[Change]]:
+        """Removes an entry with its previous, and returns their changes, or None if either is being merged."""
         claim = Claim()
         with claim.running:
             if not entry.mutex.take(claim) or entry.frozen:
-                raise UnknownOutcomeError(f"{entry.update.resource_id} is being merged")
+                return None
             if entry.outcome is not None:
-                raise KeyError(key)
-            entry.withdraw()
+                raise KeyError(entry.key)
+            previous = entry.unmerged_previous()
+            if previous is not None and (not previous.mutex.take(claim) or previous.frozen):
+                return None
+            entry.show()
+            unmerged = entry.unmerged()
+            for each in filter(None, (previous, entry)):
+                each.withdraw()
             self._remove(entry)
-        self._flush([entry], Goal.ATTEMPT)
-        return _update_of(entry)
+            return unmerged
 
     def expire(self, key: Any) -> None:
         """Merges an update into its record and removes it from the cache. If it held the last reference, executes the
@@ -417,8 +478,6 @@ class LruCache:
 
     def merge_all(self) -> None:
         """Merges all updates without waiting for execute. They are then safe in the cluster."""
-        for box in list(self._outboxes):
-            box.scheduler.detached = True
         late, lost = self._late_changes(list(self._forced))
         self._expire(self._everything(late), lost, Goal.MERGE, whole=True)
 
@@ -502,12 +561,52 @@ def _update_of(entry: Delivery) -> Update:
     return cast(Update, entry.update)
 
 
+def _shown(entry: Delivery) -> Update:
+    """Returns an entry's update, once that has all its changes."""
+    backoff = None
+    while entry.parts is not None and entry.parts.hidden and entry.outcome is None:
+        claim = Claim()
+        with claim.running:
+            if entry.mutex.take(claim):
+                entry.show()
+                break
+        backoff = backoff or Backoff(entry.outbox.session.wait_limit, 0.0001, 0.05)
+        if entry.mutex.taken_by_caller() or not backoff.sleep():
+            break
+    return _update_of(entry)
+
+
+def _rejected(error: UnknownOutcomeError) -> NotAppliedError:
+    """The unknown outcome is that of another update or command. The update of set is certainly not accepted."""
+    return NotAppliedError(f"update rejected: {error}")
+
+
+def _may_replace(entry: Delivery, val: Update) -> bool:
+    """Whether set should start a new entry, instead of waiting for the cluster."""
+    is_new = entry.update is not val and entry.outbox is val._process._outbox
+    return val._kind().background and is_new and entry.leaving() and not entry.unmerged_previous()
+
+
 def _interrupted_outside_cache(delivery: Delivery) -> bool:
     return delivery.cache is None and not delivery.raised and not delivery.mutex.taken()
 
 
 def _flushed_in_background(update: Change) -> bool:
     return update._kind().background or update._ends_itself()
+
+
+def _same_record(cached: Change, val: Update) -> bool:
+    """Whether two updates of a key may be merged. Raises EncodingError if they must not even share the key."""
+    if not _same_collection(cached, val):
+        return False
+    ours, theirs = cached._kind(), val._kind()
+    if ours is theirs or ours.merges_with(theirs.type):
+        return True
+    if ours.named or theirs.named:
+        raise EncodingError(f"{cached.resource_id} has a cached update of type {ours.type!r}, not {theirs.type!r}: use "
+                            "another key, or the same phonond_type")
+    ours.note_neighbour(theirs.type, val.resource_id)
+    return False
 
 
 def _same_collection(one: Change, other: Update) -> bool:

@@ -66,7 +66,7 @@ class Client(RedisMethods):
     :param region: the local region, whose nodes are preferred. A URL has no regions
     :param port: the port of hosts that have none. Default: 6379
     :param db: the database number. Default: 0
-    :param ssl: whether to use TLS with plain addresses. Before redis-py 6, they also need ssl_check_hostname=True
+    :param ssl: whether to use TLS with plain addresses
     :param connect_timeout: the connect timeout per node, in seconds
     :param reply_timeout: how long to wait for a reply before failing over to another node, in seconds. A
         blocking command also gets the time that it asks for, while its node answers pings

@@ -2,9 +2,9 @@
 
 import logging
 import os
-import warnings
-from typing import Any, List, Optional, Union
+from typing import Any, List, Mapping, Optional, Union
 
+from ._internal.sessions import exits
 from ._internal.transport import targets
 from ._internal.transport.targets import Hosts
 from .client import Client
@@ -15,16 +15,10 @@ logger = logging.getLogger("phonond")
 # phonon uses this database rather than 0.
 _PHONON_DB = 1
 
-_DATABASE_WARNING = (
-    "phonond uses database 1 by default here, as phonon does, but other clients use database 0, and locks in different "
-    "databases do not exclude each other. Pass db=1 to keep this database; in a new program, give phonond.configure a "
-    "URL such as redis://HOST:6379/0.")
-
 # A Client, the URL or directory for a new one, or None for the default one.
 ClientLike = Union[Client, str, "os.PathLike[str]", None]
 
 connection: Optional[Client] = None  # set by configure
-_warned = False
 
 
 def configure(
@@ -37,30 +31,35 @@ def configure(
         phonond.configure("rediss://worker:secret@a.example.org,b.example.org?ssl_ca_certs=ca.crt")
         phonond.configure("phonond-cluster/clients/client")  # as written by phonond init
 
-    With plain addresses in place of a URL or a directory, db defaults to 1 rather than 0, with a warning.
-
-    The other named arguments are phonon's: config stands for hosts, log_level sets the level of the logger "phonond",
-    and quorum_size, shard_size and shards are ignored.
+    Plain addresses need db. The other forms are phonon's: a dictionary of regions selects database 1 unless db is
+    given, config stands for hosts, log_level sets the level of the logger "phonond", and quorum_size, shard_size and
+    shards are ignored.
     """
-    global connection
+    hosts = hosts or config or []
+    if hosts and not (isinstance(hosts, Mapping) or targets.has_settings(hosts) or "db" in options):
+        raise ConfigError("plain addresses do not say which database to use. Write redis://HOST:PORT in a new program. "
+                          "One that has run like this has used database 1: write redis://HOST:PORT/1, or pass db=1")
     if log_level is not None:
         logger.setLevel(log_level)
-    connection = _new_client(hosts or config or [], region=region, **options)
-    return connection
+    options["region"] = region
+    return _set_default(_phonon_client(hosts, **options) if isinstance(hosts, Mapping) else Client(hosts, **options))
 
 
-def _new_client(hosts: Hosts, **options: Any) -> Client:
-    """Like Client, but plain addresses default to phonon's database."""
-    global _warned
-    if "db" in options or targets.has_settings(hosts):
+def _set_default(client: Client) -> Client:
+    global connection
+    connection = client
+    exits.termination.install()  # the program may create its processes in other threads, which cannot
+    return client
+
+
+def _phonon_client(hosts: Hosts, **options: Any) -> Client:
+    """Like Client, for phonon's forms."""
+    if targets.has_settings(hosts):
         return Client(hosts, **options)
-    created = Client(hosts, db=_PHONON_DB, **options)
-    if not _warned:
-        _warned = True
-        try:
-            warnings.warn(_DATABASE_WARNING, stacklevel=3)
-        except UserWarning:  # a program that runs with -W error must keep working
-            logger.warning(_DATABASE_WARNING)
+    assumed = "db" not in options
+    options.setdefault("db", _PHONON_DB)
+    created = Client(hosts, **options)
+    created._pool.for_phonon, created._pool.assumed_db = True, assumed
     return created
 
 
@@ -84,11 +83,11 @@ def _default_client(**options: Any) -> Client:
     if options:
         if connection is not None and "host" not in options and "port" not in options:
             raise ConfigError(f"pass {', '.join(options)} to phonond.configure, or also pass a host")
-        return _new_client(options.pop("host", "localhost"), **options)
-    return connection or configure("localhost")
+        return _phonon_client(options.pop("host", "localhost"), **options)
+    return connection or connect()
 
 
 def connect(hosts: Optional[List[str]] = None, port: Optional[int] = None, db: Any = ...) -> Client:
     """Like configure, with the signature of phonon 2."""
     options: Any = {} if db is ... else {"db": db}
-    return configure(hosts or ["localhost"], port=port, **options)
+    return _set_default(_phonon_client(hosts or ["localhost"], port=port, **options))

@@ -4,6 +4,8 @@ A command that the server rejects raises redis-py's ResponseError. Other cluster
 redis-py exception as its cause.
 """
 
+from typing import Any
+
 
 class PhononError(Exception):
     """The base of all exceptions of this package."""
@@ -70,6 +72,12 @@ class MismatchError(PendingError):
 
 class DeadLetterError(PhononError):
     """The updates are merged, but a record is a dead letter. It stays in the cluster until an operator retries it."""
+
+
+class PartlyMergedError(PhononError):
+    """LruCache.pop has removed an update of which a checkpoint had merged changes. Those will be stored."""
+
+    unmerged: Any = None  # an update with the other changes, or None
 
 
 class ReentrantCallError(RuntimeError):

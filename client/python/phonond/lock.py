@@ -159,7 +159,7 @@ class Lock(Holder):
 
     def locked(self) -> bool:
         """Returns whether any client holds the lock."""
-        return bool(self._session.client.persist("EXISTS", self.name))
+        return bool(self._session.client.persist("EXISTS", *self._claim.keys))
 
     def owned(self) -> bool:
         """Whether this thread holds the lock."""

@@ -10,6 +10,7 @@ from ._internal.jobs.scheduler import Scheduler
 from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
 from ._internal.sessions import exits
+from ._internal.sessions.grant import name_of
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
 from ._internal.updates.outbox import Outbox, report_jobs
 from ._internal.updates.takeover import Takeover
@@ -122,8 +123,8 @@ class Process:
         It also stores records that other workers have abandoned, for up to five seconds. Updates that other threads add
         meanwhile are flushed too, and later ones raise ClosedError.
 
-        A normal exit flushes as well. For the workers of RQ and Celery, the package wraps os._exit to do so; calls from
-        other code still exit at once.
+        A normal exit and SIGTERM flush as well. For the workers of RQ and Celery, the package wraps os._exit to do so;
+        calls from other code still exit at once.
 
         :param timeout: seconds after which it raises PendingError, and leaves unstored records to other processes.
             Merging, without which updates would be lost, may take longer.
@@ -156,7 +157,7 @@ class Process:
     ) -> Lock:
         """Returns a lock, which a with statement acquires.
 
-        :param name: the key
+        :param name: the key. On a client from one of phonon's forms, it also takes phonon's lock, the key NAME.lock
         :param more: further keys, acquired atomically with the same token
         :param ttl: the maximum hold time, in seconds. Default: as long as the session
         :param shared: whether other shared holders may hold the lock concurrently
@@ -168,7 +169,10 @@ class Process:
         """
         if len(more) == 1 and isinstance(more[0], bool):  # phonon's lock(name, block)
             block, more = more[0], ()
-        return Lock(self._session, (name, *more), ttl=ttl, shared=shared, delay=delay, meta=meta,
+        keys = [name_of(each) for each in (name, *more)]
+        if self._session.client.for_phonon:
+            keys += [each + ".lock" for each in keys if not each.endswith(".lock") and each + ".lock" not in keys]
+        return Lock(self._session, tuple(keys), ttl=ttl, shared=shared, delay=delay, meta=meta,
                     blocking=blocking and block, blocking_timeout=blocking_timeout)
 
     def semaphore(
@@ -177,7 +181,8 @@ class Process:
     ) -> Semaphore:
         """Returns a semaphore, whose permits a with statement acquires.
 
-        :param limit: the total number of permits. All clients must pass the same value.
+        :param limit: the total number of permits. Each request is granted by its own limit, so a rolling deployment can
+            change it. A limit that an operator has set with SEM.LIMIT prevails.
         :param permits: how many to acquire
         """
         return Semaphore(self._session, name, limit, permits=permits, blocking=blocking,
@@ -199,7 +204,14 @@ class Process:
 
         :param block: whether to wait for the lock. If false, raises AlreadyLocked when the lock is held.
         """
-        with Lock(self._session, (resource + ".lock",), blocking=block):
+        key = resource + ".lock"
+        held = self._session.lock_with(resource, key)  # as in phonon's "with process.lock(resource)"
+        if held is not None:
+            reference = Reference(self._session, resource)
+            if held.error() is None:
+                return reference
+            reference.release()
+        with Lock(self._session, (key,), blocking=block):
             return Reference(self._session, resource)
 
     def on_completion(self, wants: Union[str, Callable[[str], bool]], complete: Complete) -> None:

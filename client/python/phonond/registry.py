@@ -2,7 +2,7 @@
 
 from typing import Any, Dict
 
-from .cache import LruCache
+from .cache import LruCache, _shown
 from .model import Model
 from .update import Update
 
@@ -15,7 +15,7 @@ class Registry(LruCache):
 
     @property
     def models(self) -> Dict[Any, Update]:
-        return dict(self.items())
+        return {each.key: _shown(each) for each in self._snapshot()}
 
     def register(self, model: Model, *args: Any, **kwargs: Any) -> None:
         """Merges a model into the cached one with the same class and id, or adds it with on_complete's arguments."""

@@ -8,7 +8,7 @@ from .lock import Holder
 
 
 class Semaphore(Holder):
-    """A distributed counting semaphore. Create it with Process.semaphore, using the same limit in all processes."""
+    """A distributed counting semaphore. Create it with Process.semaphore."""
 
     _any_thread = True
 
@@ -16,6 +16,7 @@ class Semaphore(Holder):
         self, session: Session, key: str, limit: int, *, permits: int = 1, blocking: bool = True,
         blocking_timeout: Optional[float] = None,
     ) -> None:
+        session.client.require_database("a semaphore")
         claim = grant.Claim("SEM", (grant.name_of(key),), None, ["LIMIT", limit, "PERMITS", permits])
         super().__init__(session, claim, blocking, blocking_timeout)
 

@@ -3,21 +3,23 @@
 import copy
 import os
 from functools import partial
-from numbers import Real
+from numbers import Number, Real
 from pickle import PickleError
 from types import MethodType
-from typing import Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union
+from typing import (
+    Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, cast)
 
 from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
-from ._internal.records import documents, payloads, pickles, records
+from ._internal.records import documents, payloads, pickles, records, subtraction
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
-from ._internal.runtime.clock import milliseconds, now
+from ._internal.runtime.claims import Claim
+from ._internal.runtime.clock import Backoff, milliseconds, now
 from ._internal.transport import commands
 from ._internal.updates import differences, merging, outbox
 from ._internal.updates.delivery import Delivery, Goal, Outcome
 from .completion import Completion
-from .exceptions import ClosedError, ConfigError, EncodingError, LostError, UnknownOutcomeError
+from .exceptions import ClosedError, ConfigError, EncodingError, LostError, NotAppliedError, UnknownOutcomeError
 from .process import Process, _default_process
 from .reference import Reference
 
@@ -56,8 +58,7 @@ class Update:
     :param _id: the record's key in the application's database. Default: its key in the LruCache
     :param collection: distinguishes records with the same _id
     :param doc: for use by merge and execute: the change
-    :param init_cache: whether to merge the change immediately, so that it is not lost if this process dies. Pass _id
-        with it
+    :param init_cache: whether to merge the change immediately, instead of within seconds. Pass _id with it
     :param hard_session: seconds after which the record is executed even if other references remain
     :param soft_session: seconds without a change after which the update is flushed from the cache
 
@@ -147,12 +148,8 @@ class Update:
     def execute(self) -> Any:
         """Stores the completed record. If it raises, it is retried later.
 
-        Calls normally run one after another in background threads. They overlap if one takes more than a second, or if
-        several threads flush at once.
-
-        A flush that waits for the record calls execute in the flushing thread, without a deadline. It does not if
-        execute is async def, if the class sets execute_timeout, execute_batch, background_references, retired_fields or
-        an effective max_attempts, or once the program has called merge_all.
+        Calls run in this package's threads, so they never join a transaction of the thread that flushes. They normally
+        run one after another, but overlap if one takes more than a second, or if several threads flush at once.
 
         A plain function that exceeds execute_timeout keeps its thread. A worker allows three such calls per resource,
         and 32 in all. The record is then tried for at least a day, whatever max_attempts says.
@@ -385,7 +382,7 @@ class Update:
 
     def _is_empty(self) -> bool:
         """Whether nothing has changed since the update was merged early."""
-        return self._state_when_empty is not None and differences.equal(self.__getstate__(), self._state_when_empty)
+        return self._state_when_empty is not None and subtraction.equal(self.__getstate__(), self._state_when_empty)
 
     def _merged_by_force(self) -> bool:
         delivery = self._delivery
@@ -442,6 +439,23 @@ class Update:
                                   if isinstance(value, (dict, list, set))})
         return clone
 
+    def _copy(self: T) -> T:
+        """Returns a clone that shares none of the change."""
+        return self._make_clone(deep=True) if self._writes_itself() else self._clone_with(
+            self.decode(self._encoded())[1])
+
+    def _copy_for(self: T, cached: Any) -> T:
+        """Returns a copy that belongs to the record of a cached update."""
+        own = self._copy()
+        own._id, own._fixed_resource_id = cached._id, cached.resource_id
+        own._process, own._given_process, own._forced = cached._process, cached._given_process, False
+        return own
+
+    def _plain_attributes(self) -> Dict[str, Any]:
+        """Returns a copy of the attributes that may hold the change, if the class's cache method writes the record."""
+        return {name: copy.deepcopy(value) for name, value in vars(self).items()
+                if (name == "doc" or name not in _INTERNAL) and isinstance(value, (dict, list, set, str, Number))}
+
     def _clone_with(self: T, state: Dict[str, Any], missing: Collection[str] = ()) -> T:
         """Returns a copy of this object with the attributes of a record.
 
@@ -476,12 +490,22 @@ class Update:
         """Merges the change into the record immediately, then clears it."""
         self._check_mergeable()
         own = self._current_delivery()  # its reference keeps the record from completing
-        if own.frozen or own.outcome is not None:
-            return self.end_session()
-        if self._is_empty():
-            return
+        backoff = Backoff(self._process._session.wait_limit, 0.0001, 0.05)
+        claim = Claim()
+        with claim.running:
+            while not own.mutex.take(claim) and not own.mutex.taken_by_caller():
+                if not backoff.sleep():
+                    raise NotAppliedError(f"another thread is working on {self.resource_id}")
+            if not own.frozen and own.outcome is None:
+                return self._send_remainder(own)
+        self.end_session()
 
-        early = self._make_clone(deep=True)._new_delivery()
+    def _send_remainder(self, own: Delivery) -> None:
+        change = cast(Optional[Update], own.remainder())
+        if change is None:
+            return self._clear_merged(own) if own.parts is not None else None
+
+        early = change._make_clone(deep=True)._new_delivery()
         try:
             own.await_acquisition()
             merging.acquire(own.outbox.session, [own, early])
@@ -489,10 +513,14 @@ class Update:
         finally:
             early.withdraw()
             if early.outcome is not Outcome.WITHDRAWN:
-                self._reset_change()
-                self._state_when_empty = copy.deepcopy(self.__getstate__())
+                self._clear_merged(own)
         if early.outcome is not Outcome.MERGED:
             outbox.raise_first(failures)
+
+    def _clear_merged(self, own: Delivery) -> None:
+        own.parts = own.changed_at = None
+        self._reset_change()
+        self._state_when_empty = copy.deepcopy(self.__getstate__())
 
     # Execution
 

@@ -27,7 +27,7 @@ from redis.retry import Retry
 import phonond
 
 from .databases import start_postgres
-from .harness import CHECKOUT, PACKAGE, TIMEOUT, Case, code_blocks, nodes, until
+from .harness import CHECKOUT, PACKAGE, PHONOND, TIMEOUT, Case, code_blocks, nodes, until
 
 EXAMPLES = CHECKOUT / "docs/examples"
 
@@ -193,6 +193,7 @@ class DocsTest(Case):
 
     def test_examples_in_the_manual_run(self):
         blocks = code_blocks("docs/use/python.md") + code_blocks("docs/reference/python.md")
+        blocks = [block for block in blocks if "pytest" not in block]
         self.assertGreater(len(blocks), 4)
         finished = []
         names = {
@@ -208,6 +209,13 @@ class DocsTest(Case):
                 exec(code, names)
         names["process"].close()
         self.assertEqual([done.resource for done in finished], ["User.7"])
+
+    def test_fixture_in_the_manual_starts_a_cluster(self) -> None:
+        [block] = [block for block in code_blocks("docs/use/python.md") if "pytest" in block]
+        test = "def test_it(cluster):\n  with phonond.Process() as p, p.lock('a'):\n    assert cluster.exists('a')"
+        (self.directory / "test_mine.py").write_text(block + test)
+        subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=self.directory, check=True, timeout=TIMEOUT,
+                       env={**os.environ, "PYTHONPATH": str(PACKAGE), "PATH": str(PHONOND.parent)})
 
     def test_example_in_the_readme_of_the_package_takes_a_lock(self) -> None:
         [block] = code_blocks("client/python/README.md")

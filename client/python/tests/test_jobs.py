@@ -356,10 +356,10 @@ class JobsTest(EventsCase):
             program.expect("stored 300")
             self.assertEqual(program.wait(), 0)
 
-    def test_terminated_pool_worker_that_hangs_logs_its_losses_and_ends(self) -> None:
+    def test_terminated_pool_worker_that_runs_out_of_time_logs_its_losses_and_ends(self) -> None:
         program = self.program("pool", self.name, "fork", "hang")
         program.expect("exiting with 1 unmerged updates")
-        program.expect("a terminated worker has run out")
+        program.expect("the flush after SIGTERM has run")
         program.expect("stored 0")
         self.assertEqual(program.wait(), 0)
 

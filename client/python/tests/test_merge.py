@@ -121,7 +121,7 @@ class MergeTest(EventsCase):
         self.assertEqual((cache.items(), cache.unknown()), ([], [("x", update)]))
         self.assertRaises(phonond.UnknownOutcomeError, cache.pop, "x")
         second = self.event(process, "second")
-        self.assertRaises(phonond.UnknownOutcomeError, cache.set, "x", second)
+        self.assertRaises(phonond.NotAppliedError, cache.set, "x", second)
         proxy.down = False
         cache.set("x", second)
         cache.expire_all()

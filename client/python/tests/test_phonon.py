@@ -151,4 +151,4 @@ class PhononTest(EventsCase):
             process.client.hset(self.name, "a", 1)
             self.assertEqual(process.client.hgetall(self.name), {b"a": b"1"})
         with self.assertRaisesRegex(phonond.ConfigError, "pasword"):
-            phonond.configure(nodes(), pasword="secret")
+            phonond.configure({"here": nodes()}, pasword="secret")

@@ -1,77 +1,70 @@
 """Tests programs that use none of the options for batches and background threads, as those for phonon."""
 
 import contextvars
-import sqlite3
 import threading
-import time
-from contextlib import closing
 from typing import Any, List
 from unittest import mock
 
 import phonond
-from phonond._internal.jobs import job, scheduler
 from phonond._internal.records import records
-from phonond._internal.updates import outbox, takeover
+from phonond._internal.updates import takeover
 
-from .events import Events, EventsCase
+from .events import Events, EventsCase, PickledEvents
 from .harness import until
+
+
+class Views(Events):
+    pass
+
+
+class Purchases(Events):
+    pass
+
+
+class PickledViews(PickledEvents):
+    pass
+
+
+class PickledPurchases(PickledEvents):
+    pass
 
 
 class PlainProgramsTest(EventsCase):
     def plain(self, base: Any = Events, **attributes: Any) -> Any:
         return type("Plain" + self.name[5:] + str(len(base.__mro__)), (base,), attributes)
 
-    def test_each_flush_executes_in_the_callers_thread_and_context(self) -> None:
-        tenant, seen = contextvars.ContextVar("tenant", default=""), []
-        tenant.set("shop")
-        kind = self.plain(execute=lambda update: seen.append((threading.current_thread(), tenant.get())))
+    def test_no_flush_executes_in_the_callers_thread_or_context(self) -> None:
+        transaction, seen = contextvars.ContextVar("transaction", default=""), []
+        transaction.set("open")
+        kind = self.plain(execute=lambda update: seen.append((threading.current_thread().name, transaction.get())))
         process, cache = self.process(), phonond.LruCache()
         flushes = [lambda: cache.expire("x"), cache.expire_all, lambda: cache.get("x").end_session(), process.close]
-        for flush in flushes:
+        for done, flush in enumerate(flushes, 1):
             cache.set("x", self.event(process, kind=kind))
             flush()
-        self.assertEqual(seen, [(threading.current_thread(), "shop")] * len(flushes))
+            self.assertEqual(seen, [("phonond execute", "")] * done)
 
-    @mock.patch.object(job.Watch, "LIFETIME", 0.01)
-    @mock.patch.object(outbox, "BATCH", 4)
-    def test_long_flush_leaves_no_record_to_another_thread(self) -> None:
+    def test_flush_within_execute_does_not_join_its_transaction(self) -> None:
         def execute(update: Any) -> None:
-            time.sleep(0.06)  # the flush outlasts several reports
-            db.execute("INSERT INTO views VALUES (1)")
-        kind = self.plain(execute=execute)
-        process = self.process()
-        cache = phonond.LruCache()
-        with closing(sqlite3.connect(":memory:")) as db:
-            db.execute("CREATE TABLE views (n)")
-            for i in range(20):
-                cache.set(i, self.event(process, kind=kind, _id=i))
-            cache.expire_all()
-            self.assertEqual(db.execute("SELECT sum(n) FROM views").fetchone(), (20,))
-
-    @mock.patch.object(scheduler, "PIPELINE", 4)
-    def test_large_flush_executes_in_the_callers_thread_while_another_acknowledges(self) -> None:
+            threads.append(threading.current_thread())
+            if update._id == "outer":
+                self.event(process, kind=kind, _id="inner").end_session()
         threads: List[threading.Thread] = []
-        kind = self.plain(execute=lambda update: threads.append(threading.current_thread()))
-        process, cache = self.process(), phonond.LruCache()
-        updates = [self.event(process, kind=kind, _id=i) for i in range(50)]
-        for i, update in enumerate(updates):
-            cache.set(i, update)
-        cache.expire_all()
-        self.assertEqual(threads, [threading.current_thread()] * len(updates))
-        self.assertEqual(process._outbox.scheduler.jobs(), [])
+        kind, process = self.plain(execute=execute), self.process()
+        self.event(process, kind=kind, _id="outer").end_session()
+        self.assertEqual(len(set(threads)), 2)
 
-    def test_options_keep_execute_out_of_the_callers_thread(self) -> None:
-        for options in {"execute_timeout": 600.5}, {"execute_timeout": None}, {"background_references": True}, {}:
-            threads: List[threading.Thread] = []
-            kind = self.plain(execute=lambda update: threads.append(threading.current_thread()), **options)
-            with phonond.Process(self.client) as process:
-                cache = phonond.LruCache()
-                cache.set("x", self.event(process, kind=kind))
-                if not options:
-                    cache.merge_all()
-                    cache.set("x", self.event(process, kind=kind))
-                cache.expire_all()
-            self.assertTrue(threads and threading.current_thread() not in threads, options)
+    def test_unrelated_classes_are_stored_separately(self) -> None:
+        for pickled in False, True:
+            views, purchases = (PickledViews, PickledPurchases) if pickled else (Views, Purchases)
+            process, first, second = self.process(), phonond.LruCache(), phonond.LruCache()
+            for other in first, second:  # in one cache, and in the cluster
+                first.set("x", self.event(process, kind=views, doc={"n": 500}))
+                other.set("x", self.event(process, kind=purchases, doc={"n": 1}))
+                first.expire_all()
+                second.expire_all()
+            process.close()
+        self.assertEqual(self.docs(), [{"n": 500}, {"n": 1}] * 4)
 
     def test_subclass_merges_into_its_base_in_the_cache_and_in_the_cluster(self) -> None:
         base = self.plain()

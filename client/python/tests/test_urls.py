@@ -114,7 +114,7 @@ class FilesTest(unittest.TestCase):
             (self.files / name).write_text(text)
             self.assert_refused(name, lambda: phonond.Client(self.files))
 
-    def test_rediss_checks_the_host_name(self) -> None:
+    def test_every_form_of_tls_checks_the_host_name(self) -> None:
         [certificate] = Path().glob("nodes/b*/resp.crt")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate, certificate.with_suffix(".key"))
@@ -123,10 +123,15 @@ class FilesTest(unittest.TestCase):
         def serve() -> None:
             with suppress(OSError), context.wrap_socket(listener.accept()[0], server_side=True):
                 pass
-        threading.Thread(target=serve, daemon=True).start()
-        url = f"rediss://127.0.0.2:{listener.getsockname()[1]}?ssl_ca_certs=clients/client/clients-ca.crt"
-        with self.assertRaisesRegex(phonond.NotAppliedError, "not valid for '127.0.0.2'"):
-            phonond.Client(url, connect_timeout=TIMEOUT).ping()
+        address, ca = f"127.0.0.2:{listener.getsockname()[1]}", "clients/client/clients-ca.crt"
+        plain: Any = {"ssl": True, "ssl_ca_certs": ca}
+        for hosts, options in (
+            (f"rediss://{address}?ssl_ca_certs={ca}", {}), (address, plain), ([address], plain),
+            ({"r": [address]}, plain),
+        ):
+            threading.Thread(target=serve, daemon=True).start()
+            with self.assertRaisesRegex(phonond.NotAppliedError, "not valid for '127.0.0.2'"):
+                phonond.Client(hosts, connect_timeout=TIMEOUT, **options).ping()
 
 
 class DatabaseTest(Case):
@@ -136,15 +141,35 @@ class DatabaseTest(Case):
         with phonond.Process() as one, phonond.Process(phonond.Client(url)) as two, one.lock(self.name):
             self.assertFalse(two.lock(self.name).acquire(blocking=False))
 
-    def test_only_phonons_default_database_is_reported_and_only_once(self) -> None:
-        for call, db, warnings in (
-            ("configure('a')", 1, 1), ("Process().client", 1, 1), ("Process(host='a').client", 1, 1),
-            ("connections.connect()", 1, 1), ("configure('a', db=1)", 1, 0), ("configure('redis://a')", 0, 0),
-            ("Client('a')", 0, 0),
+    def test_phonons_forms_select_its_database_without_a_warning(self) -> None:
+        for call, db in (
+            ("configure({'r': ['a']})", 1), ("Process().client", 1), ("Process(host='a').client", 1),
+            ("connections.connect()", 1), ("configure('a', db=2)", 2), ("configure('redis://a')", 0),
+            ("Client('a')", 0),
         ):
-            program = f"import phonond; phonond.{call}; print(phonond.{call}.db)"
-            for action in "always", "error":
-                done = subprocess.run([sys.executable, "-W", f"{action}::UserWarning", "-c", program], cwd=PACKAGE,
-                                      text=True, capture_output=True, check=True)
-                self.assertEqual((int(done.stdout), done.stderr.count("Pass db=1"), bool(done.stderr)),
-                                 (db, warnings, bool(warnings)), call)
+            done = subprocess.run([sys.executable, "-c", f"import phonond; print(phonond.{call}.db)"], cwd=PACKAGE,
+                                  text=True, capture_output=True, check=True)
+            self.assertEqual((int(done.stdout), done.stderr), (db, ""), call)
+
+    def test_what_phonon_lacks_needs_a_database(self) -> None:
+        for hosts in nodes()[0], nodes():
+            self.assertRaisesRegex(phonond.ConfigError, "db=1", phonond.configure, hosts)
+        process = self.process(client=phonond.configure({"here": nodes()}))
+        for create in (lambda: process.semaphore(self.name, 1), lambda: process.election(self.name),
+                       lambda: phonond.Aggregator(self.name, {"n": "sum"})):
+            self.assertRaisesRegex(phonond.ConfigError, "db=1", create)
+        with self.process(client=phonond.configure({"here": nodes()}, db=1)).semaphore(self.name, 1):
+            pass
+
+    def test_lock_of_a_ported_program_excludes_phonons_and_that_of_other_clients(self) -> None:
+        ported = self.process(client=phonond.configure({"here": nodes()}))
+        for key in self.name, self.name + ".lock":
+            self.client.set(key, "theirs")
+            self.assertFalse(ported.lock(self.name).acquire(blocking=False), key)
+            self.client.delete(key)
+        with ported.lock(self.name):
+            self.assertFalse(self.client.set(self.name + ".lock", "phonon", nx=True))
+            ported.create_reference(self.name, block=False).release()
+        with self.process().lock(self.name):
+            self.assertTrue(self.client.set(self.name + ".lock", "phonon", nx=True))
+            self.assertRaises(phonond.AlreadyLocked, ported.create_reference, self.name, block=False)

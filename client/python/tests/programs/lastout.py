@@ -10,7 +10,7 @@ import threading
 import phonond
 
 resource, nodes = sys.argv[1], sys.argv[2:]
-phonond.configure(nodes)
+phonond.configure(nodes, db=1)
 printing = threading.Lock()
 
 

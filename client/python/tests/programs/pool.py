@@ -13,7 +13,10 @@ import phonond
 
 collection, method, ending = sys.argv[1:]
 logging.basicConfig(stream=sys.stdout, format="%(message).31s")
-phonond._internal.runtime.pools.GRACE_PERIOD = 0.1 if ending == "hang" else 600
+termination = phonond._internal.runtime.termination
+termination.CHILD_DEADLINE = 0.1 if ending == "hang" else 600
+termination.UNWIND_TIME = 1
+phonond._internal.updates.checkpoints.DELAY = 600
 client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 fifo = Path(tempfile.gettempdir(), f"pool-{os.getpid()}")
 process, cache = phonond.Process(), phonond.LruCache()

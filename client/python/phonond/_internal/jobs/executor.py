@@ -1,4 +1,4 @@
-"""Executor runs tasks in its own threads, so that they do not share the database transaction of a call of set.
+"""Executor runs tasks in its own threads, so that they do not share the database transaction of any caller.
 
 The threads call only the application's handlers. They take no lock of this package, and send no command.
 """
@@ -9,8 +9,9 @@ from collections import deque
 from contextlib import suppress
 from typing import Callable, Deque, Dict, List, Optional, Sequence
 
+from ..runtime import coroutines
 from ..runtime.background import Signal, start_thread
-from ..runtime.claims import Claim
+from ..runtime.claims import Claim, Latch
 from ..runtime.clock import now
 from ..sessions.session import Session
 from . import runs
@@ -120,11 +121,28 @@ class Executor:
                 with suppress(ValueError):
                     self._queue.remove(task)
 
-    def run_inline(self, tasks: Sequence[Task], until: float = float("inf")) -> None:
-        """Runs tasks in the calling thread, except those that another thread is running. None begins after until."""
+    def run_inline(self, tasks: Sequence[Task], inline: bool = True) -> None:
+        """Runs tasks in the calling thread, except those that another thread is running."""
         queue = deque(sorted(tasks, key=_policy))
-        while now() < until and (batch := _next_batch(queue)):
-            Run(self._session, batch, inline=True).execute()
+        while batch := _next_batch(queue):
+            Run(self._session, batch, inline).execute()
+
+    def run_beside(self, tasks: Sequence[Task]) -> None:
+        """Runs tasks in a new thread, and waits for it."""
+        done = Latch()
+        blocked = coroutines.blocks_loop()
+
+        def run() -> None:
+            coroutines.loop_is_blocked.set(blocked)
+            try:
+                self.run_inline(tasks, inline=False)
+            finally:
+                done.set()
+
+        if not tasks or not start_thread("execute", run):
+            return self.run_inline(tasks)
+        while not done.wait(IDLE_TIME):
+            pass
 
     def _work(self) -> None:
         worker = _Worker()

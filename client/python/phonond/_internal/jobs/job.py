@@ -21,7 +21,7 @@ import os
 from typing import Any, Callable, List, NamedTuple, Optional, Protocol, Tuple
 
 from ...completion import Complete, Completion
-from ..runtime.claims import Claim, Mutex
+from ..runtime.claims import Mutex
 from ..runtime.clock import now
 from ..sessions.lease import Lease
 
@@ -41,7 +41,6 @@ class Policy:
         self.batch_size = 1
         self.timeout: Optional[float] = EXECUTE_TIMEOUT
         self.max_attempts: Optional[int] = None
-        self.in_caller = False  # whether an explicit flush calls store in its own thread, as phonon does
         self.stored_at = float("-inf")  # when store last succeeded
 
 
@@ -107,20 +106,16 @@ class Task:
 
 
 class Watch:
-    """Tells the background thread that a flush is working on some jobs. It lapses unless the flush renews it.
-
-    :param claim: keeps it from lapsing, for a flush that calls handlers itself
-    """
+    """Tells the background thread that a flush is working on some jobs. It lapses unless the flush renews it."""
 
     LIFETIME = 1.0
 
-    def __init__(self, exclusive: bool, claim: Optional[Claim] = None) -> None:
+    def __init__(self, exclusive: bool) -> None:
         self.exclusive = exclusive  # whether the background thread must not help
-        self.claim = claim
         self.renew()
 
     def active(self, at: float) -> bool:
-        return at < self.until or self.claim is not None and self.claim.running.locked()
+        return at < self.until
 
     def renew(self) -> None:
         self.until = now() + self.LIFETIME
@@ -244,13 +239,6 @@ class Job:
 
     def choose(self, generation: int, kind: str) -> Optional[Handler]:
         return self.own if generation == self.generation and self.own is not None else self.select(kind)
-
-    def awaits_last_ack(self) -> bool:
-        """Whether its last generation is stored, so that it will not call a handler again."""
-        task = self.task
-        if task is None or task.done.generation != self.generation:
-            return False
-        return bool(task.results) and task.results[0].verdict is Verdict.STORED
 
     def pinned(self) -> bool:
         """Whether it must not be left to the takeover."""

@@ -56,8 +56,8 @@ class _Mode(enum.Enum):
 
     BACKGROUND = enum.auto()  # no caller waits; the executor's threads run the handlers
     WAIT = enum.auto()  # a caller waits; the executor's threads run the handlers
-    ASSIST = enum.auto()  # like WAIT, but the caller runs the handlers whose policy has in_caller
-    INLINE = enum.auto()  # the caller runs all handlers
+    BESIDE = enum.auto()  # a caller waits whom those threads may be waiting for; a new thread runs the handlers
+    INLINE = enum.auto()  # the caller runs the callback that it has passed to Reference.release
 
 
 class _UnconfirmedError(PendingError, UnknownOutcomeError):
@@ -70,7 +70,6 @@ class Scheduler:
     def __init__(self, session: Session, report: Callable[[JobFailures], None]) -> None:
         self._session = session
         self.report = report
-        self.detached = False  # whether flushes leave all handlers to the executor's threads
         self.deadline = float("inf")  # when close stops waiting for jobs
         self._reset()
         forks.watch(self)
@@ -133,7 +132,7 @@ class Scheduler:
             each.set()
         self._thread.end_pause()
 
-    def must_run_inline(self) -> bool:
+    def blocks_executor(self) -> bool:
         """Whether the caller could deadlock by waiting for the executor's threads."""
         return runs.current() is not None or self._blocks_loop()
 
@@ -199,16 +198,12 @@ class Scheduler:
                 task.finish(Verdict.FAILED, PendingError(f"execute has not returned within {run.policy.timeout:g} s"))
 
         new = self._admit([task for task in waiting if task.queued_at is None])
-        own = []
-        if mode is _Mode.ASSIST:
-            own = [task for task in waiting if task.handler is not None and task.handler.policy.in_caller]
+        if mode is _Mode.BESIDE:
+            return self.executor.run_beside([task for task in waiting if not task.results])
         if mode is not _Mode.INLINE:
-            kept = set(own)
-            self.executor.submit([task for task in new if task not in kept])
+            self.executor.submit(new)
         if mode is _Mode.INLINE or not self.executor.ensure_thread():
             self.executor.run_inline([task for task in waiting if not task.results])
-        elif own:
-            self.executor.run_inline([task for task in own if not task.results], until=now() + REPORT_INTERVAL)
 
     def _admit(self, tasks: List[Task]) -> List[Task]:
         """Returns the tasks that may run. It fails the others, so that one record cannot occupy all threads."""
@@ -313,12 +308,10 @@ class Scheduler:
         if inline:
             mode = _Mode.INLINE
         else:
-            mode = _Mode.WAIT if watch.claim is None else _Mode.ASSIST
+            mode = _Mode.BESIDE if self.blocks_executor() else _Mode.WAIT
         signal = Signal()
         failures: JobFailures = {}
         left = [job for job in jobs if job.pid == os.getpid()]
-        if mode is _Mode.ASSIST and len(left) > PIPELINE:
-            self._run_claimed(left)
 
         for job in left:
             job.watch = watch
@@ -370,30 +363,13 @@ class Scheduler:
         self._retire(jobs)
         return failures
 
-    def _run_claimed(self, jobs: List[Job]) -> None:
-        """Runs the claimed tasks of a large flush in this thread, while the background thread acknowledges them.
-
-        It stops when handlers are slow: then the steps of finish, which scan all jobs, cost little in comparison.
-        """
-        for i in range(0, len(jobs), PIPELINE):
-            batch = jobs[i:i + PIPELINE]
-            began = now()
-            self._dispatch(batch, _Mode.ASSIST)
-            shared = Watch(exclusive=False)
-            for job in batch:
-                if job.awaits_last_ack():
-                    job.watch = shared
-            self._thread.wake()
-            if now() - began >= REPORT_INTERVAL:
-                return
-
     def close(self) -> None:
         """Waits for running handlers, and gives back all other claims, so that they do not count as crashes.
 
         A handler that does not return in time counts as one: its record may be why the worker shuts down.
         """
         self._closing = True
-        nested = runs.current() is not None or self._blocks_loop()
+        nested = self.blocks_executor()
         end = min(now() + (0 if nested else self._session.wait_limit), self.deadline)
         while held := [job for job in self.jobs() if job.task is not None and job.due <= now()]:
             self.executor.cancel(float("inf"))

@@ -60,7 +60,7 @@ class Kind:
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
         self.merges_in_loop = inspect.iscoroutinefunction(cls.merge) or inspect.iscoroutinefunction(cls.refresh)
 
-        self._siblings: Set[str] = set()  # the types that note_merge has seen
+        self._neighbours: Set[str] = set()  # the types that note_neighbour has seen
 
         self.policy = Policy(_execute_one)
         # The nearest definition wins, so that a subclass that overrides only execute is not stored by its base class.
@@ -84,33 +84,34 @@ class Kind:
             policy.timeout = _number(cls, "execute_timeout", EXECUTE_TIMEOUT, Real)
             policy.max_attempts = _number(cls, "max_attempts", None, int)
         self.retired = _retired(cls, strict=has_options or self.named)
-        asynchronous = any(inspect.iscoroutinefunction(getattr(cls, name, None)) for name in ("execute", "on_complete"))
-        policy.in_caller = not (has_options or asynchronous or self.retired or policy.max_attempts)
 
-    def is_explicit(self, theirs: str) -> Optional[bool]:
-        """Whether the program has named a type with phonond_type, or None if it has no class of that type."""
-        found = [_is_named(each) for each in _subclasses(self._base) if _type_of(each) == theirs]
-        return any(found) if found else None
+    def refuses(self, theirs: str) -> bool:
+        """Whether meeting another type or class name is an error, because either has a phonond_type."""
+        return self.named or any(_is_named(each) and theirs in (_type_of(each), each.__name__)
+                                 for each in _subclasses(self._base))
 
-    def note_merge(self, theirs: str, resource: str) -> None:
-        """Warns once if an update merges with one of another class. A subclass and its base are meant to merge."""
-        if theirs in self._siblings or self.accepts(theirs):
-            return
-        self._siblings.add(theirs)
-        others = [each for each in _subclasses(self._base) if _type_of(each) == theirs]
-        if not any(issubclass(each, self.cls) or issubclass(self.cls, each) for each in others):
-            logger.warning(
-                "%s merges updates of the types %r and %r, and only one of the classes executes the result. To keep "
-                "them apart, give each its own collection. If they are meant to merge, give both the same phonond_type",
-                resource, self.type, theirs)
+    def merges_with(self, theirs: str) -> bool:
+        """Whether an update may merge with one of another type. Only a subclass and its base do, unless named."""
+        return self.accepts(theirs) or self._is_related([each for each in _subclasses(self._base)
+                                                         if _type_of(each) == theirs])
 
     def merges_untyped(self, name: str) -> bool:
-        """Whether an update may merge into an untyped record with a class name. Only named types are kept apart."""
-        if self.is_named(name):
-            return True
-        if self.named:
-            return False
-        return not any(each.__name__ == name and _is_named(each) for each in _subclasses(self._base))
+        """Like merges_with, for an untyped record with a class name."""
+        return self.is_named(name) or self._is_related([each for each in _subclasses(self._base)
+                                                        if each.__name__ == name])
+
+    def _is_related(self, classes: List[Type[Hooks]]) -> bool:
+        return not self.named and not any(map(_is_named, classes)) and any(
+            issubclass(each, self.cls) or issubclass(self.cls, each) for each in classes)
+
+    def note_neighbour(self, theirs: str, resource: str) -> None:
+        """Warns once if an update meets one of another type, from which it is kept apart."""
+        if theirs not in self._neighbours:
+            self._neighbours.add(theirs)
+            logger.warning(
+                "%s gets updates of the types %r and %r, which are stored separately. That takes fewer writes if each "
+                "has its own collection. If they are meant to merge, give both the same phonond_type",
+                resource, self.type, theirs)
 
     def accepts(self, theirs: str) -> bool:
         """Whether a record of the given type ("" if untyped) may belong to this class."""

@@ -58,11 +58,15 @@ class UnmergeableError(EncodingError):
     """The stored record cannot be merged without loss, so the update must start the next generation."""
 
 
+class OtherTypeError(UnmergeableError):
+    """The stored record has another type, so the update could never join it."""
+
+
 def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: bool) -> bytes:
     """Returns the stored record merged with own, the update's encoding. It does not modify the update.
 
-    :param queued: whether the record is of an earlier generation. Its values must then not win over the update's, so
-        merge gets both in the order in which a cache would pass them.
+    :param queued: whether the record is of an earlier generation, or has the update's own earlier changes. Its values
+        must then not win over the update's, so merge gets both in the order in which a cache would pass them.
     """
     foreign = _check_type(update, stored_type)
     if _is_own_json(update, own):
@@ -84,7 +88,7 @@ def merged(update: Record, own: bytes, stored: bytes, stored_type: str, queued: 
     if foreign and unknown:
         raise _mismatch(update, stored_type)
     if not stored_type and name != own_name and not update._kind().merges_untyped(name):
-        raise _mismatch(update, name)
+        raise _other_type(update, name)
     if plain:
         ours, theirs = (update.decode(each)[1] for each in documents.align(own, stored))
 
@@ -105,13 +109,17 @@ def _check_type(update: Record, stored_type: str) -> bool:
     if not stored_type.startswith(PYTHON):
         return True
 
-    named = kind.named or kind.is_explicit(stored_type)
-    if named is None:  # its class may have another execute, which must still run
-        raise UnmergeableError(f"{update.resource_id} holds a record of the unknown type {stored_type!r}")
-    if named:
-        raise _mismatch(update, stored_type)
-    kind.note_merge(stored_type, update.resource_id)
+    if not kind.merges_with(stored_type):
+        raise _other_type(update, stored_type)
     return False
+
+
+def _other_type(update: Record, theirs: str) -> EncodingError:
+    kind = update._kind()
+    if kind.refuses(theirs):
+        return _mismatch(update, theirs)
+    kind.note_neighbour(theirs, update.resource_id)
+    return OtherTypeError(f"{update.resource_id} holds a record of the type {theirs!r}")
 
 
 def _merged_states(update: Record, ours: State, theirs: State, queued: bool) -> bytes:

@@ -15,12 +15,19 @@ POLL_INTERVAL = 0.1
 # Whether one of this package's threads is blocked on the current task.
 in_callback = ContextVar("in_callback", default=False)
 
+# Whether an event loop is blocked until this thread has finished.
+loop_is_blocked = ContextVar("loop_is_blocked", default=False)
+
 
 def running_loop() -> Loop:
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
         return None
+
+
+def blocks_loop() -> bool:
+    return running_loop() is not None or loop_is_blocked.get()
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, None]) -> None:
@@ -41,7 +48,7 @@ def resolve(result: Any, loop: Loop, abandoned: Callable[[], bool] = lambda: Fal
     """
     if result is None or not inspect.isawaitable(result):
         return
-    if running_loop() is not None:
+    if blocks_loop():
         if inspect.iscoroutine(result):
             result.close()
         raise TypeError("a blocking call in an event loop cannot await a coroutine: use phonond.asyncio")

@@ -1,4 +1,4 @@
-"""Flushes all caches and aggregators when the program, or a worker that a framework has forked, exits normally."""
+"""Flushes caches and aggregators when the program, or a worker that a framework has forked, exits or gets SIGTERM."""
 
 import atexit
 import importlib
@@ -10,7 +10,8 @@ import weakref
 from contextlib import suppress
 from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol, cast
 
-from ..runtime import forks, pools
+from ..runtime import forks
+from ..runtime.termination import Termination
 from .session import Session
 
 logger = logging.getLogger("phonond")
@@ -28,6 +29,12 @@ LOGGED_LOSSES = 20
 class Outbox(Protocol):
     def flush_caches(self) -> None:
         """Flushes, and leaves the process usable."""
+
+    def merge_caches(self) -> None:
+        """Like flush_caches, but does not wait for execute."""
+
+    def has_work(self) -> bool:
+        """Whether a flush would do anything."""
 
     def unmerged(self) -> List[str]:
         """Returns the resources of the updates that are not in the cluster."""
@@ -59,6 +66,8 @@ _c_handler: Any = None  # keeps the callback alive
 
 def watch(session: Session) -> None:
     _sessions.add(session)
+    termination.install()
+    session.add_lease_thread(lambda _: termination.watch())
 
 
 def watch_aggregator(aggregator: Aggregator) -> None:
@@ -70,11 +79,13 @@ def forget_aggregator(aggregator: Aggregator) -> None:
 
 
 def watch_child() -> None:
-    """Registers the flush in a child that skips atexit.
+    """Registers the flush in a child, which has no handler of SIGTERM yet, and may skip atexit.
 
     A child of multiprocessing drops all finalizers when it starts, so call this on every use.
     """
     global _checked_pid, _os_exit
+    termination.install()
+    termination.watch()
     if _os_exit is None and any(name in sys.modules for name in EXITING_DIRECTLY):
         _os_exit, os._exit = os._exit, _exit
     if _checked_pid == os.getpid():
@@ -91,7 +102,6 @@ def watch_child() -> None:
         import multiprocessing.util
         if multiprocessing.parent_process() is not None:
             multiprocessing.util.Finalize(None, _end_child, exitpriority=FINALIZER_PRIORITY)
-            pools.exit_on_sigterm(on_timeout=_log_losses)
             _checked_pid = os.getpid()
 
 
@@ -150,8 +160,11 @@ def _application_threads() -> List[threading.Thread]:
 
 @atexit.register
 def _end(close: bool = True) -> None:
+    termination.exiting = True
     forks.check()
     try:
+        if termination.requested:  # time is short, so a slow database must not delay any merge
+            _merge_everything()
         for session in list(_sessions):
             _end_session(session, close)
 
@@ -161,6 +174,26 @@ def _end(close: bool = True) -> None:
             _end_aggregators(close=True)
     finally:  # also after a signal
         _log_losses()
+        if close:
+            termination.finish()
+
+
+def _merge_everything() -> None:
+    for outbox in _outboxes():
+        with suppress(Exception):  # the close repeats the attempt, and logs its error
+            outbox.merge_caches()
+    _end_aggregators(close=False)
+
+
+def _has_work() -> bool:
+    try:
+        return bool(_aggregators) or any(each.has_work() for each in _outboxes())
+    except RuntimeError:  # another thread has just created a Process
+        return True
+
+
+def _outboxes() -> List[Outbox]:
+    return [process._outbox for process in map(_process_of, list(_sessions)) if process is not None]
 
 
 def _process_of(session: Session) -> Optional[Process]:
@@ -195,10 +228,12 @@ def _log_losses() -> None:
         if aggregator._unsent():
             logger.error("exiting with unsent events of the aggregator %s, which are lost unless they have a source",
                          aggregator.name)
-    for session in list(_sessions):
-        process = _process_of(session)
-        lost = [] if process is None else process._outbox.unmerged()
+    for outbox in _outboxes():
+        lost = outbox.unmerged()
         if lost:
             more = f" and {len(lost) - LOGGED_LOSSES} more" if len(lost) > LOGGED_LOSSES else ""
             logger.error("exiting with %d unmerged updates, which are lost: %s%s",
                          len(lost), ", ".join(lost[:LOGGED_LOSSES]), more)
+
+
+termination = Termination(_has_work, flush=_end, on_timeout=_log_losses)

@@ -8,6 +8,7 @@ import logging
 import os
 import threading
 import uuid
+import weakref
 from typing import Any, Callable, Dict, List, Optional, Protocol, Sequence, Set, Tuple, TypeVar
 
 import redis
@@ -77,6 +78,7 @@ class Session:
         self._lease: Optional[Lease] = None
         self._closed = False
         self._held: Set[Held] = set()
+        self._multiple: "weakref.WeakSet[Held]" = weakref.WeakSet()  # the grants of several keys
         self._owners: Set[str] = set()  # the owner names with held or pending acquisitions
         self._orphans_until = 0.0  # check for orphaned grants until this time
 
@@ -213,6 +215,13 @@ class Session:
         """Tracks held, so that its loss triggers on_lost."""
         with self._mu:
             self._held.add(held)
+            if len(held.keys) > 1:
+                self._multiple.add(held)
+
+    def lock_with(self, *keys: str) -> Optional[Held]:
+        """Returns a grant that is held on all of several keys, if any."""
+        with self._mu:
+            return next((each for each in self._multiple if set(keys) <= set(each.keys) and each.error() is None), None)
 
     def drop(self, held: Held) -> bool:
         """Stops tracking held. Returns False if it was not tracked."""

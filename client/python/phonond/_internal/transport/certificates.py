@@ -1,4 +1,4 @@
-"""The TLS options of a URL or a client directory."""
+"""The TLS options of a client."""
 
 import os
 import ssl

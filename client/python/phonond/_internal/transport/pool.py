@@ -9,7 +9,7 @@ from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, Tupl
 import redis
 from redis.connection import Connection
 
-from ...exceptions import ClosedError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
+from ...exceptions import ClosedError, ConfigError, EncodingError, NotAppliedError, TooLargeError, UnknownOutcomeError
 from ..runtime import forks
 from ..runtime.clock import Backoff, jitter, now
 from .link import TRANSIENT, Command, Link
@@ -34,6 +34,8 @@ class Pool:
         timeout: float, reply_timeout: float, pipeline_timeout: float, max_idle: int,
     ) -> None:
         self.db: int = options["db"]
+        self.for_phonon = False  # whether one of phonon's forms has made the client
+        self.assumed_db = False  # whether that has also chosen the database
         self.timeout = timeout
         self.reply_timeout = reply_timeout
         self.pipeline_timeout = pipeline_timeout
@@ -50,6 +52,14 @@ class Pool:
         self._watchdog = Watchdog(lambda address: Link(address, dial(address, probing), reply_timeout), reply_timeout)
         self._closed = False
         forks.watch(self)
+
+    def require_database(self, feature: str) -> None:
+        """Refuses a feature that phonon lacks, unless the program has chosen its database."""
+        if self.assumed_db:
+            raise ConfigError(
+                f"{feature} needs a client with a URL or db, because phonon's forms select database 1, and other "
+                "clients database 0. Call phonond.configure with redis://HOST:PORT in a new program, or pass db=1 in "
+                "one that has run before")
 
     def close(self) -> None:
         with self._mu:

@@ -2,9 +2,10 @@
 
 import os
 from pathlib import Path
-from typing import Any, Dict, Mapping, Sequence, Tuple, Union
+from typing import Any, Dict, Mapping, Sequence, Tuple, Union, cast
 
 from . import directories, urls
+from .certificates import verifying
 
 Hosts = Union[str, "os.PathLike[str]", Sequence[str], Mapping[str, Sequence[str]]]
 
@@ -18,11 +19,12 @@ def has_settings(hosts: object) -> bool:
 
 def resolve(hosts: Hosts, given: Dict[str, Any]) -> Tuple[Mapping[str, Sequence[str]], Dict[str, Any]]:
     """Returns the addresses by region, and all of Client's options."""
-    if not isinstance(hosts, (str, os.PathLike)):
-        return hosts if isinstance(hosts, Mapping) else {"": hosts}, given
-    text = os.fspath(hosts)
-    trimmed = text.lstrip("\ufeff").strip()
+    if not has_settings(hosts):
+        addresses = [hosts] if isinstance(hosts, str) else hosts
+        regions = addresses if isinstance(addresses, Mapping) else {"": cast(Sequence[str], addresses)}
+        return regions, verifying(given) if given.get("ssl") else given
+    trimmed = os.fspath(cast(str, hosts)).lstrip("\ufeff").strip()
     if urls.resembles(trimmed):
-        addresses, options = urls.read(trimmed, given)
-        return {"": addresses}, options
-    return directories.read(Path(trimmed), given) if has_settings(hosts) else ({"": [text]}, given)
+        listed, options = urls.read(trimmed, given)
+        return {"": listed}, options
+    return directories.read(Path(trimmed), given)

@@ -41,7 +41,7 @@ def read(url: str, given: Mapping[str, Any]) -> Tuple[List[str], Dict[str, Any]]
     path, _, query = parts["rest"].partition("?")
     addresses = [_address(n, host.strip(), given.get("port")) for n, host in enumerate(hosts.split(","), 1)]
     named = _parameters(query)
-    named["db"] = _database(path[1:], named.get("db", ""))
+    named["db"] = _database(path[1:].removesuffix("/"), named.get("db", ""))
     named["username"] = _decode(user, "the user")
     named["password"] = _decode(password, "the password")
     return addresses, _combine(parts["scheme"].lower() == "rediss", named, given)

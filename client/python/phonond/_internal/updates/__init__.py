@@ -8,6 +8,8 @@ scheduler. Upkeep and Takeover start such work in the background.
     merging      REF.MERGE: its options, pipelines, conflicts and lost replies
     recordlocks  the lock around the merge of a pickled record, which phonon's clients expect
     differences  what an application has changed in an update after force_expiry
+    checkpoints  the background thread of an LruCache that merges changes within seconds
+    parts        which changes of a cached update are left after a checkpoint
     upkeep       the background threads of an LruCache, which flush expired and surplus updates
     takeover     polls for the records that other processes have left behind
 """

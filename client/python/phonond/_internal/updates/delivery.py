@@ -9,16 +9,18 @@ import enum
 import os
 import threading
 import time
-from typing import Any, Dict, List, Optional, Protocol, Sequence
+from typing import Any, Dict, List, NamedTuple, Optional, Protocol, Sequence, cast
 
-from ...exceptions import LostError
+from ...exceptions import EncodingError, LostError
 from ...reference import Reference
 from ..jobs.job import Handler, Job, Purpose
 from ..jobs.scheduler import Scheduler
-from ..records.payloads import Record
 from ..records.records import AUXILIARY_SUFFIXES, ESCAPE, Classes
 from ..runtime.claims import Mutex
+from ..runtime.clock import now
 from ..sessions.session import Session
+from ..transport import replies
+from .parts import Part, Parts, joined, snapshot
 
 
 class Goal(enum.Enum):
@@ -37,7 +39,15 @@ class Outcome(enum.Enum):
     WITHDRAWN = enum.auto()  # the update must not be merged; its reference must still be released
 
 
-class Change(Record, Protocol):
+class Stored(NamedTuple):
+    """A record as last seen in the cluster."""
+
+    payload: Optional[bytes]
+    type: str
+    queued: bool  # whether it is a completion, into which the update coalesces
+
+
+class Change(Part, Protocol):
     """An Update on its way into the cluster."""
 
     collection: str
@@ -55,7 +65,6 @@ class Change(Record, Protocol):
     def _ends_itself(self) -> bool: ...
 
     # How it is merged
-    def _is_empty(self) -> bool: ...
     def _max_age_ms(self) -> int: ...
     def _complete_option(self) -> List[str]: ...
 
@@ -91,6 +100,18 @@ class Cache(Protocol):
 class Delivery:
     """It is frozen while an attempt is in doubt, then gets an outcome, and is finished when the outbox forgets it."""
 
+    # Checkpoints. These are defaults, which short-lived deliveries never change.
+    changed_at: Optional[float] = None  # when the oldest change was made that no checkpoint has taken
+    queued = False  # whether it awaits a checkpoint
+    parts: Optional[Parts] = None  # set once a checkpoint has taken changes
+    partly_merged = False  # whether those may be in the cluster
+    written: Optional[Stored] = None  # what the last checkpoint has written, unless that is large
+    lost_change: Optional[Exception] = None  # an error for the next flush to raise
+    # Older changes, which must be merged first: a part, or a delivery that set has replaced while it was being merged.
+    previous: Optional["Delivery"] = None
+    whole: Optional["Delivery"] = None  # for a part, the delivery that it was taken from
+    must_join = False  # whether it should rather fail than start a record of its own
+
     def __init__(self, update: Change, outbox: Sender) -> None:
         self.update = update
         self.outbox = outbox
@@ -106,7 +127,9 @@ class Delivery:
         self.reference: Optional[Reference] = None  # its owner name is the idempotency key of the merge
 
         # The attempt
-        self.encoded = b""  # the update's encoding, fixed while it is frozen
+        self.sending = False  # whether the holder of the mutex is merging it
+        self.change = update  # the update, or what checkpoints have left of it
+        self.encoded = b""  # the encoding of the change, fixed while it is frozen
         self.empty = False  # whether it holds no change, so that only its reference is released
         self.snapshot: Optional[Dict[str, Any]] = None  # the encoded state, if the update was forced to expire
         self.split = False  # whether the last attempt had the option SPLIT
@@ -131,6 +154,10 @@ class Delivery:
     def frozen(self) -> bool:
         """Whether the update may already be merged. If so, neither it nor its owner name may change."""
         return self.outcome is None and self.in_doubt_since is not None
+
+    def leaving(self) -> bool:
+        """Whether it takes no changes until the cluster has answered."""
+        return self.frozen or self.sending and self.mutex.taken()
 
     def check_process(self) -> None:
         if self.pid != os.getpid():
@@ -160,10 +187,105 @@ class Delivery:
 
     def encode(self) -> None:
         """Captures the change that the next attempt merges."""
-        self.empty = self.update._is_empty()
-        self.encoded = b"" if self.empty else self.update._to_payload()
+        change = self.remainder()
+        self.change = self.update if change is None else change
+        self.empty = change is None
+        self.encoded = b"" if change is None else change._to_payload()
         if self.update._forced:
             self.snapshot = copy.deepcopy(self.update.__getstate__())
+
+    # Checkpoints. The methods that change the state need the mutex.
+
+    def add(self, change: Change) -> None:
+        """Merges a change into the update."""
+        if self.changed_at is None:
+            self.changed_at = now()
+        if change is self.update:  # the application has changed the object itself
+            self.show()
+            lost, self.lost_change = self.lost_change, None
+            if lost is not None:
+                raise lost
+        elif self.parts is None:
+            self.outbox.session.call(self.update.refresh, change)
+        else:
+            self.parts = self.parts.added(self.update, change)
+            if self.update._kind().merges_in_loop:  # get could not await the merge
+                self.show()
+
+    def _settle(self, parts: Parts) -> Parts:
+        parts, lost = parts.settled(self.update)
+        if lost:
+            self.lost_change = EncodingError(f"{self.update.resource_id} was changed in place after a checkpoint had "
+                                             "merged it, and the change is not merged: put it into a new update")
+        self.parts = parts
+        return parts
+
+    def show(self) -> None:
+        """Brings the application's object up to date."""
+        parts = None if self.parts is None else self._settle(self.parts)
+        if parts is not None and parts.unshown is not None:
+            touched = self.update._touched
+            self.parts = Parts(None, unsent=parts.unsent)
+            self.outbox.session.call(self.update.refresh, parts.unshown)
+            self.parts = Parts(snapshot(self.update), unsent=parts.unsent)
+            self.update._touched = touched
+
+    def remainder(self) -> Optional[Change]:
+        """Returns the changes that no checkpoint has taken, if any."""
+        self.show()
+        if self.parts is not None:
+            return cast(Optional[Change], self.parts.unsent)
+        return None if self.update._is_empty() else self.update
+
+    def take_part(self) -> None:
+        """Moves the changes into a new previous, unless the delivery or its previous is being merged."""
+        if self.outcome is not None or self.frozen or self.unmerged_previous() or self.update._ends_itself():
+            return
+        if self.parts is not None:
+            parts = self._settle(self.parts)
+        elif self.update._is_empty():
+            parts = Parts(None)
+        else:
+            first = self.update._copy()  # the application may change the object at any time
+            parts = Parts(snapshot(first), unsent=first)
+
+        if parts.unsent is not None:
+            part = Delivery(cast(Change, parts.unsent), self.outbox)
+            part.cache, part.key, part.whole, part.must_join = self.cache, self.key, self, True
+            part.changed_at = self.changed_at or now()
+            part.prepare()
+            self.previous, self.parts = part, parts._replace(unsent=None)
+        self.changed_at = None
+
+    def unmerged_previous(self) -> Optional["Delivery"]:
+        previous = self.previous
+        return previous if previous is not None and previous.outcome is None else None
+
+    def oldest_change(self) -> Optional[float]:
+        """Returns when the oldest change was made that is not known to be merged, if there is one."""
+        previous = self.unmerged_previous()
+        return (previous and previous.changed_at) or (self.changed_at if self.outcome is None else None)
+
+    def is_safe(self) -> bool:
+        """Whether checkpoints have merged all its changes."""
+        return self.parts is not None and self.parts.unsent is None and self.oldest_change() is None
+
+    def unmerged(self) -> List[Change]:
+        """Returns the changes that are certainly not merged, as one update if possible. Call show first."""
+        previous = self.unmerged_previous()
+        if self.outcome is not None or self.frozen:
+            return []
+        only_copies = previous is None or previous.whole is self and not previous.frozen
+        if only_copies and (self.parts is None or not self.partly_merged):
+            return [self.update]
+
+        older = [] if previous is None else previous.unmerged()
+        newer = self.update if self.parts is None else cast(Optional[Change], self.parts.unsent)
+        if older and not self.update._kind().merges_in_loop:
+            older, newer = [], joined(older[0], newer)
+        return older + ([] if newer is None else [newer])
+
+    # The outcome
 
     def pinned(self) -> bool:
         """Whether the takeover could not execute the record as this update would."""
@@ -171,6 +293,8 @@ class Delivery:
 
     def move_to(self, outbox: Sender) -> None:
         """Moves the delivery to another Process. It keeps its owner name, and thus any receipt."""
+        if (previous := self.unmerged_previous()) is not None:
+            previous.move_to(outbox)
         if self.reference is not None:
             self.reference._session = outbox.session
         outbox.add(self)
@@ -186,10 +310,12 @@ class Delivery:
         """Records a reply of REF.RELEASE."""
         assert self.reference is not None
         reference = self.reference
-        update = self.update
-        merged = self.outcome is not Outcome.WITHDRAWN and not self.empty
+        update = self.update if self.change._kind() is self.update._kind() else self.change
+        merged = self.outcome is not Outcome.WITHDRAWN and (self.partly_merged or not self.empty)
         lease = reference._held.lease if reference._held else None
-        handler = update._handler() if merged else None
+        # A release does not tell the type of the record.
+        is_own = not self.empty or reply is not None and self._has_written(replies.payload(reply[5]))
+        handler = update._handler() if merged and is_own else None
         purpose = Purpose.MERGE if merged else Purpose.RELEASE
         select = update._select_older
 
@@ -206,6 +332,10 @@ class Delivery:
                 job.types += (update._kind().type,)
         self.job = job
         self.released = True
+
+    def _has_written(self, payload: Optional[bytes]) -> bool:
+        written = self.written
+        return written is not None and written.payload == payload and self.update._kind().accepts(written.type)
 
 
 Failures = Dict[Delivery, BaseException]

@@ -6,10 +6,11 @@ gets the receipt, so after a lost reply the same update is resent until the clus
 
 import hashlib
 import logging
-from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
+from typing import Any, Dict, List, Optional, Sequence, Tuple
 
 from ...exceptions import (
-    BackPressureError, NotAcquiredError, NotAppliedError, ReentrantCallError, TooLargeError, UnknownOutcomeError)
+    BackPressureError, NotAcquiredError, NotAppliedError, PhononError, ReentrantCallError, TooLargeError,
+    UnknownOutcomeError)
 from ...reference import _acquire_references
 from ..jobs.executor import Executor
 from ..records import payloads
@@ -17,7 +18,7 @@ from ..runtime.clock import Backoff, now, valid_for
 from ..sessions.session import Session
 from ..transport import replies
 from ..transport.link import TRANSIENT, Command
-from .delivery import Delivery, Failures, Outcome
+from .delivery import Delivery, Failures, Outcome, Stored
 from .recordlocks import locked
 
 logger = logging.getLogger("phonond")
@@ -32,16 +33,18 @@ PIPELINE_BYTES = 2 << 20
 # farther from the cluster than its rivals might never win.
 MAX_CONFLICTS, CONFLICT_TIME = 3, 1.0
 
+# A delivery remembers a payload of up to this many bytes that a checkpoint has written, which saves a round trip.
+MAX_REMEMBERED = 4096
 
-class _Stored(NamedTuple):
-    """A record as last seen in the cluster."""
+# How long after hard_session the cluster finishes a record for a checkpoint, in ms. The entry's own flush should come
+# first, or its last changes would cost another write. It is late by up to a quarter of that time, and five seconds.
+SLACK_MS, LONGEST_SLACK_MS = 2000, 7000
 
-    payload: Optional[bytes]
-    type: str
-    queued: bool  # whether it is a completion, into which the update coalesces
+_NO_RECORD = Stored(payload=None, type="", queued=False)
 
 
-_NO_RECORD = _Stored(payload=None, type="", queued=False)
+class CannotJoinError(PhononError):
+    """A checkpoint would have to start a record of its own. The flush of its entry may do so."""
 
 
 def acquire(session: Session, deliveries: Sequence[Delivery]) -> None:
@@ -85,7 +88,7 @@ class Batch:
         self._executor = executor
         self._client = session.client
         self._failures = failures
-        self._stored: Dict[Delivery, _Stored] = {}
+        self._stored: Dict[Delivery, Stored] = {}
         self._conflicts: Dict[Delivery, List[float]] = {}  # when each was told of a changed record
         self._transient: Optional[Exception] = None
         # The maximum pipeline length. It shrinks after a broken connection: each reply may carry a record, and a node
@@ -95,7 +98,8 @@ class Batch:
     def run(self, deliveries: Sequence[Delivery]) -> None:
         """Retries until each delivery has an outcome or a failure."""
         outage = Backoff(self._client.timeout)
-        conflicts = Backoff(self._session.wait_limit, 0.001, 0.05)
+        urgent = all(each.must_join for each in deliveries)  # the next checkpoints must not wait long
+        conflicts = Backoff(CONFLICT_TIME if urgent else self._session.wait_limit, 0.001, 0.05)
         self._encode(deliveries)
 
         while todo := self._pending(deliveries):
@@ -122,6 +126,8 @@ class Batch:
                 each.check_process()
                 if not each.frozen:
                     each.encode()
+                if (written := (each.whole or each).written) is not None:
+                    self._stored[each] = written
                 self._session.remember(each.prepare().owner)  # the delivery may come from a closed Process
             except ReentrantCallError:
                 raise
@@ -152,8 +158,8 @@ class Batch:
                 return
 
             if each.empty:
-                release = ("REF.RELEASE", each.resource, each.prepare().owner, *each.update._complete_option())
-                pipeline.append((each, release))
+                pipeline.append((each, _release(each, may_claim=room > 0)))
+                room -= 1
             elif command := self._command(each, may_claim=room > 0):
                 pipeline.append((each, command))
                 size += len(command[4])
@@ -167,20 +173,25 @@ class Batch:
 
     def _command(self, delivery: Delivery, may_claim: bool) -> Optional[Command]:
         """Returns the REF.MERGE for a delivery, or None after recording a failure."""
-        update = delivery.update
+        update = delivery.change
         stored, kind, _ = self._stored.get(delivery, _NO_RECORD)
         coalesces = not _has_phonon_encoding(update)  # then a split may also skip the comparison
 
         split = False
         payload = self._payload(delivery, stored, kind)
         if payload is not None and coalesces and self._starves(delivery):
+            if delivery.must_join:
+                self._failures[delivery] = CannotJoinError(f"too many merge conflicts on {delivery.resource}")
+                return None
             payload = self._payload(delivery, None)
             split = True
 
         if payload is None:
-            if not self._succeeds_alone(delivery, stored):
+            if not self._may_split(delivery, stored):
                 return None
-            logger.warning("starting a new generation: %s", self._failures.pop(delivery))
+            error = self._failures.pop(delivery)
+            if not isinstance(error, payloads.OtherTypeError):  # which has its own warning
+                logger.warning("starting a new generation: %s", error)
             payload = delivery.encoded
             split = True
         delivery.split = split or delivery.split and delivery.frozen
@@ -188,7 +199,7 @@ class Batch:
         digest = "*" if split and coalesces else _digest(stored)
         command: List[Any] = [
             b"REF.MERGE", delivery.resource, delivery.prepare().owner, digest, payload,
-            *update._kind().type_option, *update._complete_option(), b"MAXAGE", update._max_age_ms()]
+            *update._kind().type_option, *_deadline_options(delivery)]
         if not may_claim:
             command.append(b"NOCLAIM")
         if split:
@@ -196,6 +207,16 @@ class Batch:
         if coalesces:
             command.append(b"COALESCE")
         return tuple(command)
+
+    def _may_split(self, delivery: Delivery, stored: Optional[bytes]) -> bool:
+        """Whether a delivery that has failed is to start a record of its own."""
+        if not self._succeeds_alone(delivery, stored):
+            return False
+        error = self._failures[delivery]
+        if delivery.must_join and not delivery.split and not isinstance(error, payloads.OtherTypeError):
+            self._failures[delivery] = CannotJoinError(str(error))
+            return False
+        return True
 
     def _succeeds_alone(self, delivery: Delivery, stored: Optional[bytes]) -> bool:
         """Whether a delivery has failed only because of the stored record, so that a new generation would take it."""
@@ -209,8 +230,10 @@ class Batch:
         return len(seen) > MAX_CONFLICTS and now() - seen[0] >= CONFLICT_TIME
 
     def _acquire(self, deliveries: List[Delivery]) -> None:
-        missing = [each for each in deliveries if _needs_reference(each)]
-        for each, error in zip(missing, _acquire_all(self._session, missing)):
+        """Acquires the missing references. That of a part's whole keeps the part from ending the generation."""
+        missing = [(each, holder) for each in deliveries for holder in (each.whole, each)
+                   if holder is not None and holder.outcome is None and _needs_reference(holder)]
+        for (each, _), error in zip(missing, _acquire_all(self._session, [holder for _, holder in missing])):
             if error is not None and not str(error).startswith("MERGED"):  # on MERGED, REF.MERGE returns the receipt
                 self._failures[each] = _typed(each, error)
 
@@ -219,8 +242,8 @@ class Batch:
         try:
             payload = delivery.encoded
             if stored is not None:
-                queued = self._stored.get(delivery, _NO_RECORD).queued
-                payload = payloads.merged(delivery.update, payload, stored, kind, queued)
+                is_older = self._stored.get(delivery, _NO_RECORD).queued or (delivery.whole or delivery).partly_merged
+                payload = payloads.merged(delivery.change, payload, stored, kind, is_older)
             self._client.check_size(delivery.resource, len(payload))
             return payload
         except ReentrantCallError:
@@ -243,12 +266,12 @@ class Batch:
 
         if isinstance(found[-1], UnknownOutcomeError):
             self._window = max(self._window // 4, 1)
-        for (each, _), before, reply in zip(pipeline, earlier, found):
+        for (each, command), before, reply in zip(pipeline, earlier, found):
             if each.empty and not isinstance(reply, Exception):
                 reply = ["merged", *(reply or ())]
-            self._handle(each, before, sent, reply)
+            self._handle(each, command, before, sent, reply)
 
-    def _handle(self, delivery: Delivery, before: Optional[float], sent: float, reply: Any) -> None:
+    def _handle(self, delivery: Delivery, command: Command, before: Optional[float], sent: float, reply: Any) -> None:
         """Records the reply to an attempt. before is the delivery's in_doubt_since before that attempt."""
         if isinstance(reply, Exception):
             self._handle_error(delivery, before, reply)
@@ -256,10 +279,12 @@ class Batch:
 
         status = replies.text(reply[0])
         if status == "merged":
+            self._note_checkpoint(delivery, None if delivery.empty else command[4])
             delivery.record_release(reply[1:] or None)
             delivery.outcome = Outcome.MERGED
             return
         if status == "noref" and _receipt_may_have_expired(before, lifetime_ms=reply[1]):
+            self._note_checkpoint(delivery, None)
             delivery.outcome = Outcome.UNKNOWN
             self._failures[delivery] = expired(delivery)
             return
@@ -270,10 +295,20 @@ class Batch:
             delivery.prepare()._missing = True
         else:
             self._conflicts.setdefault(delivery, []).append(now())
-            self._stored[delivery] = _Stored(
+            self._stored[delivery] = Stored(
                 payload=replies.payload(reply[1]),
                 type=replies.text(reply[2]) if len(reply) > 2 else "",
                 queued=len(reply) > 3)
+
+    def _note_checkpoint(self, part: Delivery, payload: Optional[bytes]) -> None:
+        """Records that a part may be in the cluster. payload is the record that it has written, if that is known."""
+        if (whole := part.whole) is not None:
+            kind = part.change._kind()
+            whole.partly_merged = True
+            whole.written = None
+            if payload is not None and len(payload) <= MAX_REMEMBERED:
+                queued = self._stored.get(part, _NO_RECORD).queued
+                whole.written = Stored(payload, kind.type if kind.type_option else "", queued)
 
     def _handle_error(self, delivery: Delivery, before: Optional[float], error: Exception) -> None:
         if not isinstance(error, UnknownOutcomeError):
@@ -282,6 +317,24 @@ class Batch:
             self._transient = error
         else:
             self._failures[delivery] = _typed(delivery, error)
+
+
+def _release(delivery: Delivery, may_claim: bool) -> Command:
+    """Returns the command for a delivery without a change."""
+    options = delivery.update._complete_option()
+    # Behind a backlog, DEFER keeps the completions without a payload from piling up.
+    backlog = not may_claim or delivery.written is not None and delivery.written.queued
+    if not options and delivery.partly_merged and backlog:
+        options = ["DEFER"]
+    return "REF.RELEASE", delivery.resource, delivery.prepare().owner, *options
+
+
+def _deadline_options(delivery: Delivery) -> List[Any]:
+    if delivery.whole is None:
+        return [*delivery.update._complete_option(), b"MAXAGE", delivery.update._max_age_ms()]
+    update = delivery.whole.update
+    slack = min(SLACK_MS + min(update.hard_session, update.soft_session) * 1000 / 4, LONGEST_SLACK_MS)
+    return [b"MAXAGE", update._max_age_ms() + int(slack)]
 
 
 def _has_phonon_encoding(update: payloads.Record) -> bool:

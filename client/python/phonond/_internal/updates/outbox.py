@@ -81,7 +81,11 @@ class Outbox:
 
     def unmerged(self) -> List[str]:
         """Returns the resources of the cached updates that are not known to be merged."""
-        return [each.resource for each in list(self._all) if each.cache is not None and each.outcome is None]
+        return list(dict.fromkeys(each.resource for each in list(self._all)
+                                  if each.cache is not None and each.outcome is None and not each.is_safe()))
+
+    def has_work(self) -> bool:
+        return not self.session.closed and bool(self._all or self.scheduler.jobs())
 
     def flush(self, deliveries: Sequence[Delivery], goal: Goal) -> Failures:
         """Merges updates, and has the records executed for which they held the last reference."""
@@ -90,16 +94,12 @@ class Outbox:
         holds_lock = self._holds_lock(deliveries)
         if goal is Goal.MERGE:
             return self._merge_all(deliveries, wait=True, watch=None)
-        in_caller = not self.scheduler.detached and any(each.update._kind().policy.in_caller for each in deliveries)
         # A large flush is faster if the background thread acknowledges records while this one merges.
-        exclusive = in_caller or self.scheduler.must_run_inline() or len(deliveries) <= BATCH
-        claim = Claim()
-        with claim.running:
-            return self._store(deliveries, goal, Watch(exclusive, claim if in_caller else None), holds_lock)
+        exclusive = self.scheduler.blocks_executor() or len(deliveries) <= BATCH
+        return self._store([*_previous(deliveries), *deliveries], goal, Watch(exclusive), holds_lock)
 
     def _store(self, deliveries: Sequence[Delivery], goal: Goal, watch: Watch, holds_lock: bool) -> Failures:
         """Merges updates, and waits for their jobs. Failures of a job from before this call do not count."""
-        inline = self.scheduler.must_run_inline()
         known = {each.job: each.job.failures for each in deliveries if each.job is not None}
         failures = self._merge_all(deliveries, wait=True, watch=watch)
         known = {**{each.job: each.known_failures for each in deliveries if each.job is not None}, **known}
@@ -117,7 +117,6 @@ class Outbox:
             [*jobs, *older],
             wait_limit=0 if goal is Goal.ATTEMPT else self.session.wait_limit,
             watch=watch,
-            inline=inline,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
             known=known,
             holds_lock=holds_lock)
@@ -138,17 +137,10 @@ class Outbox:
     def _merge_all(self, deliveries: Sequence[Delivery], wait: bool, watch: Optional[Watch]) -> Failures:
         """:param wait: whether to wait for the deliveries that other threads are working on"""
         failures: Failures = {}
-        todo = [each for each in deliveries if not each.finished]
+        todo = list(dict.fromkeys(each for each in deliveries if not each.finished))
         backoff = Backoff(self.session.wait_limit, 0.001, 0.1)
         while todo:
-            try:
-                for i in range(0, len(todo), BATCH):
-                    batch = todo[i:i + BATCH]
-                    self._merge(batch, failures)
-                    self._hand_over(batch, failures, watch)
-            except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
-                failures.update({each: _error_for(each, error) for each in _remaining(todo, failures)})
-
+            self._merge_once(todo, failures, watch)
             left = _remaining(todo, failures)
             if not wait or not left:
                 break
@@ -160,6 +152,27 @@ class Outbox:
                 return {**failures, **{each: self._timed_out(each) for each in left}}
             todo = left
         return failures
+
+    def _merge_once(self, deliveries: List[Delivery], failures: Failures, watch: Optional[Watch]) -> None:
+        """Makes an attempt for each delivery that no other thread is working on, and first for its previous."""
+        previous = _previous(deliveries)
+        for each in previous:
+            each.must_join = False
+        try:
+            for step in previous, deliveries:
+                step = _remaining(step, failures)
+                for i in range(0, len(step), BATCH):
+                    batch = step[i:i + BATCH]
+                    self._merge(batch, failures)
+                    self._hand_over(batch, failures, watch)
+        except (PhononError, redis.RedisError) as error:  # the other batches would fail, too
+            failures.update({each: _error_for(each, error) for each in _remaining(previous + deliveries, failures)})
+
+        for each in deliveries:
+            if (older := each.unmerged_previous()) is not None and older in failures:
+                failures.setdefault(each, NotAppliedError(f"older changes must be merged first: {failures[older]}"))
+            elif each.lost_change is not None and each not in failures and each.finished:
+                failures[each], each.lost_change = each.lost_change, None
 
     def _check_reentrance(self, deliveries: List[Delivery], failures: Failures) -> None:
         """Raises ReentrantCallError if the deliveries depend on a call that this one has interrupted."""
@@ -188,12 +201,16 @@ class Outbox:
         claim = Claim()
         with claim.running:
             mine = [each for each in batch if each.outcome is None and each.mutex.take(claim)]
-            mine = [each for each in mine if each.outcome is None and not each.acquiring]
+            mine = [each for each in mine if each.outcome is None and not (each.acquiring or each.unmerged_previous())]
             try:
                 if mine and self.session.closed:
                     raise ClosedError("the process is closed")
+                for each in mine:
+                    each.sending = True
                 merging.Batch(self.session, self.scheduler.executor, failures).run(mine)
             finally:
+                for each in mine:
+                    each.sending = False
                 for each in batch:
                     if each.outcome is not None:
                         self._uncache(each)
@@ -261,18 +278,19 @@ class Outbox:
         """Flushes the updates of all caches, and leaves the process usable."""
         raise_first(self._drain([each for each in [*self._all, *self.unstored()] if each.cache is not None]))
 
+    def merge_caches(self) -> None:
+        raise_first(expire([each for each in list(self._all) if each.cache is not None], Goal.MERGE))
+
     def close(self, timeout: Optional[float]) -> Optional[BaseException]:
         """Flushes everything and rejects further updates. Returns the first error not yet raised to a caller."""
         if self._holds_lock([]):
             raise reentrant()
-        scheduler = self.scheduler
-        detached = self.scheduler.detached
         try:
             if timeout is not None:
-                scheduler.detached, scheduler.deadline = True, now() + timeout
+                self.scheduler.deadline = now() + timeout
             return self._close()
         finally:  # after an interrupt, the process is still open
-            scheduler.detached, scheduler.deadline = detached, float("inf")
+            self.scheduler.deadline = float("inf")
 
     def _close(self) -> Optional[BaseException]:
         tried: Set[Delivery] = set()
@@ -311,6 +329,10 @@ class Outbox:
 
     def unknown(self) -> List[Delivery]:
         return self.given_up + [each for each in self.active() if each.frozen and each.cache is None]
+
+
+def _previous(deliveries: Sequence[Delivery]) -> List[Delivery]:
+    return [previous for each in deliveries if (previous := each.previous) is not None and not previous.finished]
 
 
 def _remaining(deliveries: List[Delivery], failures: Failures) -> List[Delivery]:
@@ -394,7 +416,7 @@ def _log(action: str, resource: str, count: int, error: BaseException) -> None:
 def _first(failures: Failures) -> Optional[BaseException]:
     """Returns the most serious error, so that one about a merged update implies that all updates are merged."""
     def rank(each: Delivery) -> int:
-        if each.outcome is None or each.outcome is Outcome.UNKNOWN:
+        if each.outcome is None and not each.is_safe() or each.outcome is Outcome.UNKNOWN:
             return 0
         if isinstance(failures[each], DeadLetterError):
             return 1
@@ -419,6 +441,8 @@ def raise_first(failures: Failures) -> None:
 def _error_for(delivery: Delivery, error: Exception) -> Exception:
     """Converts a cluster-wide error to the exception that describes this update's actual outcome."""
     known: Exception
+    if delivery.is_safe() and isinstance(error, TRANSIENT):
+        return unconfirmed(delivery.resource, error)
     if delivery.frozen and not isinstance(error, UnknownOutcomeError):
         known = UnknownOutcomeError(f"the update may have been merged: {error}")
     elif delivery.outcome is None and not delivery.frozen and isinstance(error, UnknownOutcomeError):

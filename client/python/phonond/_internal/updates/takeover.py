@@ -12,7 +12,6 @@ from ...exceptions import PendingError, PhononError
 from ..jobs.job import SUSPECT_CRASHES, Handler, Job, Purpose, Watch, callback_handler
 from ..jobs.scheduler import Scheduler
 from ..records.records import Classes, Query
-from ..runtime.claims import Claim
 from ..runtime.clock import Backoff, jitter, now
 from ..sessions.lease import Lease
 from ..sessions.owners import new_owner
@@ -140,7 +139,7 @@ class Takeover:
             while left > 0:
                 executed = self._round(float("inf"), flushing=True)
                 left = left - executed if executed else 0
-            failed = self._finish(self._adopted(), float("inf"), flushing=True) or self._any_in_backoff()
+            failed = self._finish(self._adopted(), float("inf")) or self._any_in_backoff()
         except (PhononError, redis.RedisError) as error:
             return PendingError(f"all updates are merged, but some records may not be stored yet: {error}")
 
@@ -164,21 +163,18 @@ class Takeover:
         """
         found = self._orphans()
         together = [job for job in found if not job.alone] + (self._adopted() if flushing else [])
-        self._finish(together, until, flushing)
+        self._finish(together, until)
         # A crash counts against every claim of the session, so a record that may have caused one is claimed alone.
         for job in found:
             if job.alone and now() < until:
-                self._finish([job], until, flushing)
+                self._finish([job], until)
         return sum(job.steps > 0 for job in {*together, *found})
 
-    def _finish(self, jobs: List[Job], until: float, flushing: bool = False) -> bool:
+    def _finish(self, jobs: List[Job], until: float) -> bool:
         """Returns whether any of the jobs failed."""
-        scheduler = self._scheduler
-        claim = Claim()
-        with claim.running:
-            watch = Watch(exclusive=True, claim=claim if flushing and not scheduler.detached else None)
-            scheduler.add(jobs, watch)
-            failures = scheduler.finish(jobs, 0, watch=watch, until=until, inline=scheduler.must_run_inline())
+        watch = Watch(exclusive=True)
+        self._scheduler.add(jobs, watch)
+        failures = self._scheduler.finish(jobs, 0, watch=watch, until=until)
         self._scheduler.report({job: job.error for job in jobs if job.error is not None})
         return bool(failures)
 

@@ -75,7 +75,7 @@ class Upkeep:
     def share(self, deliveries: Sequence[Delivery]) -> None:
         """Merges the updates of a large flush from the end, while the flush itself starts at the beginning."""
         rest = [each for each in deliveries[BATCH:] if each.outcome is None and each.update._kind().background]
-        if rest and not rest[0].outbox.scheduler.must_run_inline():
+        if rest and not rest[0].outbox.scheduler.blocks_executor():
             self._shared = deque(rest[i:i + BATCH] for i in range(0, len(rest), BATCH))
             for each in self._mergers:
                 each.start()

@@ -1,0 +1,185 @@
+"""Flushes when SIGTERM ends a program that has no handler of its own. The program then dies of that signal.
+
+The handler raises SystemExit, so that the program stops adding updates, rolls back its transactions, and flushes at
+exit. A thread flushes in its place if that takes long: the program may have other threads, catch the exception, or be
+blocked in a C library, where Python runs no handler.
+"""
+
+import ctypes
+import logging
+import os
+import signal
+import socket
+import sys
+import threading
+import time
+import traceback
+from contextlib import suppress
+from types import FrameType
+from typing import Callable, NoReturn, Optional, Tuple
+
+from .background import start_thread
+from .claims import Latch
+
+logger = logging.getLogger("phonond")
+
+# The program dies after this many seconds in any case. Kubernetes kills it after 30.
+DEADLINE = 25.0
+
+# The deadline of a child of multiprocessing, whose parent waits for it.
+CHILD_DEADLINE = 10.0
+
+# How many seconds the main thread has to reach its exit.
+UNWIND_TIME = 2.0
+
+STATUS = 128 + signal.SIGTERM
+
+
+class Termination:
+    """:param has_work: whether there is anything to flush
+    :param flush: flushes, and calls finish
+    :param on_timeout: called before the program dies at the deadline
+    """
+
+    def __init__(
+        self, has_work: Callable[[], bool], flush: Callable[[], None], on_timeout: Callable[[], None],
+    ) -> None:
+        self._has_work = has_work
+        self._flush = flush
+        self._on_timeout = on_timeout
+        self._sockets: Optional[Tuple[socket.socket, socket.socket]] = None  # Python writes each signal to the second
+        self._reset()
+        self._possible = hasattr(os, "register_at_fork")
+        if self._possible:
+            os.register_at_fork(before=self._before_fork, after_in_parent=self._unblock, after_in_child=self._in_child)
+
+    def _reset(self) -> None:
+        self.requested = False  # whether the signal has arrived
+        self.exiting = False  # whether the flush at exit has begun, which the handler must not interrupt
+        self._watching = threading.Lock()
+        self._answered = Latch()
+
+    def install(self) -> None:
+        """Installs the handler. It does nothing outside the main thread, or if anything else handles the signal."""
+        if self._sockets is not None or not self._possible or threading.current_thread() is not threading.main_thread():
+            return
+        if "uwsgi" in sys.modules or not _has_default(signal.SIGTERM):
+            return
+        self._sockets = _, wakeup = socket.socketpair()
+        wakeup.setblocking(False)
+        signal.signal(signal.SIGTERM, self._handle)
+        if _has_default(signal.SIGURG):
+            signal.signal(signal.SIGURG, self._answer)
+            _replace_wakeup_fd(-1, wakeup.fileno())
+
+    def watch(self) -> None:
+        """Starts the thread, if the handler is installed."""
+        if self._sockets is not None and self._watching.acquire(blocking=False):
+            start_thread("termination", self._watch)
+
+    def finish(self) -> None:
+        """Dies of the signal, if that has arrived."""
+        if self.requested:
+            _die()
+
+    def _handle(self, _: int, frame: Optional[FrameType]) -> None:
+        if self.requested:
+            return
+        if not self._has_work():
+            _die()
+        self.requested = True
+        if self._sockets is not None:
+            with suppress(OSError):
+                self._sockets[1].send(bytes([signal.SIGTERM]))  # an event loop may have taken the wakeup descriptor
+        if not self.exiting and not _ends_child(frame):
+            sys.exit(STATUS)
+
+    def _answer(self, *_: object) -> None:
+        self._answered.set()
+
+    def _watch(self) -> None:
+        assert self._sockets is not None
+        signals, pid = self._sockets[0], os.getpid()
+        with suppress(OSError):  # gevent's threads survive a fork, which closes the socket
+            while signal.SIGTERM not in signals.recv(64) or not self._is_for_handler():
+                pass
+        if pid != os.getpid() or not self.requested:
+            return
+
+        start_thread("flush", self._flush_later)
+        parent_process = getattr(sys.modules.get("multiprocessing"), "parent_process", lambda: None)
+        time.sleep(DEADLINE if parent_process() is None else CHILD_DEADLINE)
+        self._on_timeout()
+        logger.error("the flush after SIGTERM has run out of time, and leaves its merged records to other processes")
+        _die()
+
+    def _is_for_handler(self) -> bool:
+        """Whether a signal that has just arrived is this handler's.
+
+        The program's own handler may have taken it, and put this one back. The main thread handles SIGURG after
+        SIGTERM, so its answer shows that no handler is pending.
+        """
+        handlers = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGURG)
+        if not self.requested and handlers == (self._handle, self._answer):
+            self._answered = Latch()
+            os.kill(os.getpid(), signal.SIGURG)
+            if not self._answered.wait(UNWIND_TIME):
+                self.requested = True
+        return self.requested
+
+    def _flush_later(self) -> None:
+        if self._has_work():
+            time.sleep(UNWIND_TIME)
+        self._flush()
+
+    # A child must not write its signals to the parent's socket, so they are blocked until it has let go of that.
+
+    def _before_fork(self) -> None:
+        if self._sockets is not None:
+            _forking.blocked = signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+
+    def _unblock(self) -> None:
+        if vars(_forking).pop("blocked", False):
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+    def _in_child(self) -> None:
+        sockets, self._sockets = self._sockets, None
+        self._reset()
+        if sockets is not None:
+            _replace_wakeup_fd(sockets[1].fileno(), -1)
+            for number, handler in (signal.SIGTERM, self._handle), (signal.SIGURG, self._answer):
+                if signal.getsignal(number) == handler:
+                    signal.signal(number, signal.SIG_DFL)
+            for each in sockets:
+                each.close()
+        self._unblock()
+
+
+_forking = threading.local()
+
+
+def _has_default(number: int) -> bool:
+    """Whether a signal has no handler, not even one that a C library has installed behind Python's back."""
+    return signal.getsignal(number) == signal.SIG_DFL and not ctypes.pythonapi.PyOS_getsig(number)
+
+
+def _replace_wakeup_fd(expected: int, new: int) -> None:
+    """A process has only one such descriptor, so an event loop's stays."""
+    current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
+    if current != expected:
+        signal.set_wakeup_fd(current)
+
+
+def _ends_child(frame: Optional[FrameType]) -> bool:
+    """Whether a child of multiprocessing is past its target, where an exception would skip the flush at exit."""
+    if frame is None:
+        return False
+    return frame.f_globals.get("__name__") == "multiprocessing.process" or any(
+        (each.f_globals.get("__name__"), each.f_code.co_name) == ("multiprocessing.util", "_exit_function")
+        for each, _ in traceback.walk_stack(frame))
+
+
+def _die() -> NoReturn:
+    ctypes.pythonapi.PyOS_setsig(signal.SIGTERM, None)  # unlike signal.signal, it works in any thread
+    signal.raise_signal(signal.SIGTERM)
+    os._exit(STATUS)  # the first process of a container cannot die of it

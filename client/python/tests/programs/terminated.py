@@ -1,0 +1,108 @@
+"""Caches ten updates, and waits for SIGTERM. Arguments: the collection, and what the program does meanwhile."""
+
+import asyncio
+import ctypes
+import os
+import signal
+import sys
+import threading
+import time
+from typing import Any
+
+import phonond
+import phonond.asyncio
+
+collection, behaviour = sys.argv[1:]
+phonond._internal.updates.checkpoints.DELAY = 600
+phonond._internal.runtime.termination.UNWIND_TIME = 0.5
+client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
+cache = phonond.LruCache()
+
+
+class Views(phonond.Update):
+    def merge(self, other: Any) -> None:
+        self.doc["n"] += other.doc["n"]
+
+    def execute(self) -> None:
+        client.incrby(collection, self.doc["n"])
+
+
+def fill() -> None:
+    for key in range(10):
+        cache.set(key, Views(collection=collection, doc={"n": 1}))
+
+
+def sleeps() -> None:
+    fill()
+    print("working")
+    time.sleep(600)
+
+
+def has_threads() -> None:
+    threading.Thread(target=sleeps).start()
+
+
+def catches_everything() -> None:
+    fill()
+    while True:
+        try:
+            print("working")
+            time.sleep(600)
+        except BaseException:
+            pass
+
+
+def is_stuck_in_c() -> None:
+    fill()
+    ctypes.CDLL(None).system(f"echo working; while kill -0 {os.getpid()}; do sleep 0.1; done 2>/dev/null".encode())
+
+
+def runs_a_loop() -> None:
+    async def work() -> None:
+        async with phonond.asyncio.Process() as process:
+            await phonond.asyncio.LruCache().set(0, Views(process, collection=collection, doc={"n": 10}))
+            print("working")
+            await asyncio.sleep(600)
+    asyncio.run(work())
+
+
+def aggregates() -> None:
+    views = phonond.Aggregator(collection, {"n": "sum"}, every=600,
+                               store=lambda _, rows: client.incrby(collection, sum(row["n"] for row in rows)))
+    views.add("page", {"n": 10})
+    print("working")
+    time.sleep(600)
+
+
+def holds_only_a_lock() -> None:
+    with phonond.Process() as process, process.lock(collection + ".lock"):
+        try:
+            print("working")
+            time.sleep(600)
+        finally:
+            print("unwound")
+
+
+def handles_the_first_signal() -> None:
+    def stop(*_: object) -> None:
+        signal.signal(signal.SIGTERM, previous)
+        stopped.set()
+    fill()
+    stopped = threading.Event()
+    previous = signal.signal(signal.SIGTERM, stop)
+    print("working")
+    stopped.wait()
+    time.sleep(1.5)  # longer than the package would let the program live
+
+
+def terminates_a_child() -> None:
+    fill()
+    for _ in range(20):
+        if (child := os.fork()) == 0:
+            time.sleep(600)
+        os.kill(child, signal.SIGTERM)
+        assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM
+    handles_the_first_signal()
+
+
+globals()[behaviour]()

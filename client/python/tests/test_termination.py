@@ -1,0 +1,27 @@
+"""Tests what SIGTERM does to a program."""
+
+import signal
+from typing import Tuple
+
+from .harness import Case
+
+
+class TerminationTest(Case):
+    def terminate(self, behaviour: str) -> Tuple[int, int]:
+        """Returns the program's exit status, and how many events it has stored."""
+        collection = f"{self.name}.{behaviour}"
+        self.running = self.program("terminated", collection, behaviour)
+        self.running.expect("working")
+        self.running.signal(signal.SIGTERM)
+        return self.running.wait(), int(self.client.get(collection) or 0)
+
+    def test_program_flushes_and_dies_of_the_signal(self) -> None:
+        for behaviour in "sleeps", "has_threads", "catches_everything", "is_stuck_in_c", "runs_a_loop", "aggregates":
+            self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
+
+    def test_program_with_nothing_to_flush_dies_at_once(self) -> None:
+        self.assertEqual((self.terminate("holds_only_a_lock"), self.running.line()), ((-signal.SIGTERM, 0), None))
+
+    def test_signal_for_the_programs_handler_or_its_child_does_not_end_it(self) -> None:
+        self.assertEqual(self.terminate("handles_the_first_signal"), (0, 10))
+        self.assertEqual(self.terminate("terminates_a_child"), (0, 20))
