@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,9 +19,10 @@ import (
 // An update starts a record of its own if the merged record would be too large, or if its merge has conflicted with
 // those of other processes for a second.
 //
-// Unexpired updates exist only in this process and are lost if it dies. If updates come from a stream, keep the
-// stream position in the record, so that both are stored atomically. If only the session is lost, [Cache.All]
-// returns the remaining updates, which can be added to the cache of a new [Process].
+// Within five seconds, a checkpoint merges each change into the record in the background, and keeps the reference. So
+// a process that dies loses only its last changes, provided that it keeps up: see [Cache.UnmergedAge]. If updates come
+// from a stream, keep the stream position in the record, so that both are stored atomically. The cache keeps its
+// updates through an outage, also if the session is lost.
 //
 // Each update is merged exactly once. After a lost reply, the cache freezes the update until it has learned the
 // outcome from the cluster. [Cache.Unknown] returns the updates whose outcome it could not determine.
@@ -39,6 +39,9 @@ type Cache[T any] struct {
 	created    time.Time
 	detached   atomic.Bool // [Update.Execute] does not get the values of a flush's context
 
+	tenure     *tenure         // that of the process when the cache was created
+	alive      context.Context // cancelled when the process ends, or [Cache.All] has handed the updates over
+	handOver   context.CancelCauseFunc
 	running    context.Context // cancelled by Close; ends the background loops
 	stop       context.CancelFunc
 	work       context.Context // context of background merges in progress
@@ -46,28 +49,40 @@ type Cache[T any] struct {
 	acquireNow chan struct{} // signalled when unacquired has entries
 	evictNow   chan struct{} // signalled when the cache is nearly full
 
-	mu         sync.Mutex
-	entries    map[string]*cached[T]
-	order      *list.List   // LRU list of *cached, most recently used first
-	unknown    []*cached[T] // updates that may or may not be merged; the cluster no longer remembers
-	answered   int          // how many of unknown a flush has reported
-	unacquired []*cached[T] // entries whose references are to be acquired in the background
-	closed     bool
-	adding     int           // number of entries that are being added
-	merging    int           // number of entries that are being merged
-	waiting    int           // number of calls of Set that wait for a background eviction
-	merged     chan struct{} // closed and replaced whenever a batch of merges ends
-	lastErr    error         // why the latest merge has failed; nil if it has not
+	mu          sync.Mutex
+	entries     map[string]*cached[T]
+	order       *list.List      // LRU list of *cached, most recently used first
+	unknown     []*cached[T]    // updates that may or may not be merged; the cluster no longer remembers
+	answered    int             // how many of unknown a flush has reported
+	unacquired  []*cached[T]    // entries whose references are to be acquired in the background
+	checkpoints []checkpoint[T] // the entries that await one, oldest first
+	closed      bool
+	adding      int           // number of entries that are being added
+	merging     int           // number of entries that are being merged
+	waiting     int           // number of calls of Set that wait for a background eviction
+	merged      chan struct{} // closed and replaced whenever a batch of merges ends
+	lastErr     error         // why the latest merge has failed; nil if it has not
 }
 
 // cached is a cache entry: an update that this process has not merged into the cluster's record yet.
+//
+// A cached that has no place in the cache is the previous of the entry with its name. It is either the part that a
+// checkpoint has taken from that entry, or an entry that [Cache.Set] has replaced while it was frozen.
 type cached[T any] struct {
 	name    string
 	ref     *Reference // possibly not acquired yet
-	record  T
+	record  T          // the changes that no checkpoint has taken
+	changed time.Time  // when the oldest of them was made; zero if there is none
 	began   time.Time
 	touched time.Time
 	place   *list.Element
+	gone    bool // merged, popped or given up
+
+	previous *cached[T]   // older changes, which must be merged first
+	whole    *cached[T]   // for a part, the entry that it was taken from
+	queued   bool         // the entry is in Cache.checkpoints
+	progress *progress[T] // nil until a checkpoint may have merged a part
+
 	// acquiring is closed when the background attempt to acquire ref has ended; nil if none has started.
 	acquiring chan struct{}
 	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
@@ -75,11 +90,12 @@ type cached[T any] struct {
 	doubt    doubt     // whether an unanswered merge may have been applied
 	split    bool      // an attempt has asked to start a new record with this update
 	lost     error     // why the update is in Cache.unknown
+	err      error     // why the latest merge has failed
 	failures int       // number of consecutive merges that have failed with ErrRecord
 	retryAt  time.Time // no background merge starts earlier
 	// blocked is set if too many records of the resource waited to be stored at the last attempt.
 	blocked bool
-	// withheld is set if the last [Cache.All] after the process ended omitted the update as possibly merged.
+	// withheld is set if the last [Cache.All] that handed the updates over omitted the update as possibly merged.
 	withheld bool
 }
 
@@ -87,7 +103,17 @@ type cached[T any] struct {
 func (e *cached[T]) frozen() bool { return e.flushing != nil || e.doubt.exists() }
 
 // stuck reports whether the latest merge has failed for a reason that concerns only this name.
-func (e *cached[T]) stuck() bool { return e.blocked || e.failures > 0 }
+func (e *cached[T]) stuck() bool {
+	return e.blocked || e.failures > 0 || e.previous != nil && e.previous.stuck()
+}
+
+// withPrevious returns the entry's previous, if it has one, and the entry.
+func (e *cached[T]) withPrevious() []*cached[T] {
+	if e.previous == nil {
+		return []*cached[T]{e}
+	}
+	return []*cached[T]{e.previous, e}
+}
 
 // NewCache returns a cache whose references belong to p. Errors wrap [ErrConfig].
 func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error) {
@@ -109,6 +135,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		recordType: recordTypeOf[T](o),
 		codec:      newCodec(u, o),
 		created:    time.Now(),
+		tenure:     p.currentTenure(),
 		acquireNow: make(chan struct{}, 1),
 		evictNow:   make(chan struct{}, 1),
 		entries:    map[string]*cached[T]{},
@@ -117,11 +144,13 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	}
 
 	c.detached.Store(detached)
-	c.work, c.abort = context.WithCancel(p.ctx)
+	c.alive, c.handOver = context.WithCancelCause(p.ctx)
+	c.work, c.abort = context.WithCancel(c.alive)
 	c.running, c.stop = context.WithCancel(c.work)
 	c.x = p.newExecutor(c.handler(), &retryPolicy{maxAttempts: o.MaxAttempts})
 	p.start(c.x.checkTracked)
 	go c.expireLoop()
+	go c.checkpointLoop()
 	if o.BackgroundReferences {
 		go c.acquireLoop()
 		go c.evictLoop()
@@ -227,8 +256,8 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch e := c.entries[name]; {
-	case c.p.Err() != nil:
-		return next, c.p.Err()
+	case c.alive.Err() != nil:
+		return next, context.Cause(c.alive)
 	case c.closed:
 		return next, ErrClosed
 	case e == nil && c.o.BackgroundReferences:
@@ -243,14 +272,33 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 		} else {
 			next.hasAlternative = !next.blocker.stuck()
 		}
-	case e.frozen() || e.stuck() && time.Since(e.began) >= c.o.Hard:
+	case e.stuck() && time.Since(e.began) >= c.o.Hard, e.frozen() && !c.o.BackgroundReferences:
 		next.blocker = e
+	case e.frozen():
+		c.replace(e, update)
+		next.done = true
 	default:
-		e.record = c.u.Merge(e.record, update)
+		if e.changed.IsZero() {
+			c.startChange(e, update)
+		} else {
+			e.record = c.u.Merge(e.record, update)
+		}
 		next.done = true
 		c.touch(e)
 	}
 	return next, nil
+}
+
+// replace gives the place of a frozen entry to a new one, so that Set need not wait for the merge. c.mu must be held.
+func (c *Cache[T]) replace(e *cached[T], update T) {
+	c.order.Remove(e.place)
+	e.place = nil
+	if e.flushing != nil {
+		c.merging--
+	}
+	successor := c.insert(e.name, c.p.newReference(c.o.Prefix+e.name), update)
+	successor.previous = e
+	c.acquireLater(successor)
 }
 
 // evictionCandidate returns the entry to expire before adding another, or nil if the cache is not full. c.mu
@@ -273,9 +321,9 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 	acquiring, cancel := context.WithTimeout(ctx, c.p.stallTimeout())
 	defer cancel()
 	ref := c.p.newReference(c.o.Prefix + name)
-	err = ref.take(acquiring)
+	err = ref.take(acquiring, heldByCache)
 	if ref.escape(err) {
-		err = ref.take(acquiring)
+		err = ref.take(acquiring, heldByCache)
 	}
 	blocked := errors.Is(err, ErrBackpressure)
 	if blocked {
@@ -284,14 +332,14 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 
 	c.mu.Lock()
 	c.adding--
-	added = err == nil && c.p.Err() == nil && !c.closed && c.entries[name] == nil
+	added = err == nil && c.alive.Err() == nil && !c.closed && c.entries[name] == nil
 	if added {
 		c.insert(name, ref, update).blocked = blocked
 	}
 	c.mu.Unlock()
 
 	// Without an entry, no merge will release the reference.
-	if !added && ref.held.Load() {
+	if !added && ref.isHeld() {
 		_, err = ref.Release(ctx, nil)
 	} else if !added {
 		ref.unregister()
@@ -305,112 +353,28 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 // insert adds an entry. c.mu must be held.
 func (c *Cache[T]) insert(name string, ref *Reference, update T) *cached[T] {
 	now := time.Now()
-	e := &cached[T]{name: name, ref: ref, record: update, began: now, touched: now}
+	e := &cached[T]{name: name, ref: ref, began: now, touched: now}
 	e.place = c.order.PushFront(e)
 	c.entries[name] = e
+	c.startChange(e, update)
 	return e
+}
+
+// remove takes an entry, or the previous of one, out of the cache. c.mu must be held.
+func (c *Cache[T]) remove(e *cached[T]) {
+	e.gone = true
+	if e.place == nil {
+		c.entries[e.name].previous = nil
+		return
+	}
+	delete(c.entries, e.name)
+	c.order.Remove(e.place)
 }
 
 // touch records that an entry is used. c.mu must be held.
 func (c *Cache[T]) touch(e *cached[T]) {
 	e.touched = time.Now()
 	c.order.MoveToFront(e.place)
-}
-
-// Get returns the cached, unexpired update for name and marks it as used. The caller must not modify it.
-func (c *Cache[T]) Get(name string) (record T, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if e := c.entries[name]; e != nil && !e.frozen() {
-		c.touch(e)
-		return e.record, true
-	}
-	return record, false
-}
-
-// All yields, in no particular order, the cached updates that are certainly unmerged.
-//
-// Once the process has ended, the cache never sends these, so they can be added to another cache. All then
-// first spends up to [Config.Timeout] resolving merges whose reply was lost; [Cache.Unknown] yields the
-// unresolved ones.
-func (c *Cache[T]) All() iter.Seq2[string, T] {
-	return func(yield func(string, T) bool) {
-		ended := c.p.Err() != nil
-		if ended {
-			ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
-			c.flush(ctx, c.selectEntries((*cached[T]).frozen)) // ignore the errors: each entry records its own outcome
-			cancel()
-		}
-		c.yieldEntries(yield, func(e *cached[T]) bool {
-			e.withheld = ended && e.frozen()
-			return !e.frozen()
-		}, nil)
-	}
-}
-
-// Unknown yields the updates that may or may not have been merged. A later flush resolves those that are still
-// cached. The cluster remembers a merge for at most ten minutes. After that the update can never be resolved:
-// it is removed from the cache, reported with [ErrUnknownOutcome], and still yielded here.
-func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
-	return func(yield func(string, T) bool) {
-		c.yieldEntries(yield, func(e *cached[T]) bool { return e.frozen() || e.withheld }, &c.unknown)
-	}
-}
-
-// yieldEntries yields a snapshot of the entries that satisfy f, plus those in *more unless more is nil.
-func (c *Cache[T]) yieldEntries(yield func(string, T) bool, f func(*cached[T]) bool, more *[]*cached[T]) {
-	var all []cached[T]
-	c.mu.Lock()
-	for _, e := range c.entries {
-		if f(e) {
-			all = append(all, *e)
-		}
-	}
-	if more != nil {
-		for _, e := range *more {
-			all = append(all, *e)
-		}
-	}
-	c.mu.Unlock()
-	for i := range all {
-		if !yield(all[i].name, all[i].record) {
-			return
-		}
-	}
-}
-
-// Pop removes and returns the update for name without merging it. ok is false if there is none or it may have
-// been merged. If no other reference remains, Pop waits until the shared record is stored without the update, and
-// fails as [Cache.ExpireAll] does.
-func (c *Cache[T]) Pop(ctx context.Context, name string) (update T, ok bool, err error) {
-	c.mu.Lock()
-	e := c.entries[name]
-	ok = e != nil && !e.frozen()
-	if ok {
-		delete(c.entries, name)
-		c.order.Remove(e.place)
-	}
-	c.mu.Unlock()
-	if !ok {
-		return update, false, nil
-	}
-
-	// Wait for a background REF.ACQUIRE, which would leave a reference behind if it came after the release.
-	if e.acquiring != nil {
-		<-e.acquiring
-	}
-	defer e.ref.unregister()
-	w := c.x.watch(ctx)
-	defer w.close()
-	c.lendValues(ctx, w, []*cached[T]{e}, nil)
-	later, cancel := withGracePeriod(ctx)
-	defer cancel()
-	done, last, err := c.p.abandon(later, e.ref.resource, e.ref.owner)
-	if last {
-		w.add([]generationID{{resource: done.Resource, generation: done.Generation}}, false)
-		err = w.wait(ctx).first()
-	}
-	return e.record, true, err
 }
 
 // Len returns the number of cached updates.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,11 +20,9 @@ func (c *Cache[T]) expireLoop() {
 		c.report(failed)
 	}
 
-	c.mu.Lock()
-	left, closed := c.order.Len(), c.closed
-	c.mu.Unlock()
-	if left > 0 && !closed {
-		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, c.p.Err()))
+	left := len(c.selectParts(func(e *cached[T]) bool { return !e.changed.IsZero() && !c.closed }))
+	if why := context.Cause(c.alive); left > 0 && !errors.Is(why, errHandedOver) {
+		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, why))
 	}
 }
 
@@ -62,7 +61,8 @@ func (c *Cache[T]) acquireLoop() {
 		acquiring := make(chan struct{})
 		for len(refs) < flushBatch && len(c.unacquired) > 0 {
 			for _, e := range takeFirst(&c.unacquired, flushBatch-len(refs)) {
-				if c.entries[e.name] == e && !e.frozen() && !e.ref.held.Load() {
+				hasPart := e.previous != nil && e.previous.whole == e // whose merge acquires the reference
+				if !e.gone && !e.frozen() && !hasPart && !e.ref.isHeld() {
 					e.acquiring = acquiring
 					refs = append(refs, e.ref)
 				}
@@ -94,8 +94,8 @@ func (c *Cache[T]) evictLoop() {
 	c.runPipelines(c.evictNow, flushDepth, func() (send func() failures) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		// Once the process has ended, Cache.All hands out the unmerged updates, so they must not be sent.
-		if !c.isCrowded() || c.p.Err() != nil {
+		// Cache.All may hand out the unmerged updates of a cache that is not alive, so they must not be sent.
+		if !c.isCrowded() || c.alive.Err() != nil {
 			return nil
 		}
 
@@ -103,7 +103,8 @@ func (c *Cache[T]) evictLoop() {
 		now := time.Now()
 		want := min(c.order.Len()-c.merging-c.o.Size/2, flushBatch)
 		for at := c.order.Back(); at != nil && len(batch) < want; at = at.Prev() {
-			if e := at.Value.(*cached[T]); e.flushing == nil && !now.Before(e.retryAt) {
+			e := at.Value.(*cached[T])
+			if e = cmp.Or(e.previous, e); e.flushing == nil && !now.Before(e.retryAt) {
 				batch = append(batch, e)
 			}
 		}
@@ -112,7 +113,7 @@ func (c *Cache[T]) evictLoop() {
 		}
 		c.markFrozen(batch)
 		return func() failures {
-			_, failed, _ := c.mergeFrozen(c.work, batch)
+			_, failed, _ := c.mergeFrozen(c.work, batch, false)
 			return failed
 		}
 	})

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,7 @@ func (c *Cache[T]) errorOf(failed failures) error {
 func (c *Cache[T]) MergeAll(ctx context.Context) error {
 	c.detached.Store(true)
 	_, failed := c.flush(ctx, c.allEntries())
-	return c.errorOf(failed)
+	return c.errorOf(slices.DeleteFunc(failed, failure.isPending))
 }
 
 // Expire is like [Cache.ExpireAll] for one name. An update that fails to merge stays cached, and is retried by the
@@ -137,7 +138,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	if !slices.ContainsFunc(failed, failure.isPending) {
 		failed = append(failed, w.awaitUntracked(ctx, c.created.Add(-c.o.Hard))...)
 	}
-	if takeOver && c.p.Err() == nil {
+	if takeOver && c.p.ended() == nil {
 		w.add(w.leftovers(ctx), true)
 		w.wait(ctx)
 	}
@@ -224,30 +225,46 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) ([]generatio
 	ended := make([][]generationID, len(batches))
 	failed := make([]failures, len(batches))
 	forEach(len(batches), flushDepth, func(i int) {
-		batch, skipped := c.freeze(ctx, batches[i])
-		var stalled error
-		ended[i], failed[i], stalled = c.mergeFrozen(ctx, batch)
-		if stalled != nil {
-			stop(stalled) // fail the remaining batches immediately
+		for _, step := range [][]*cached[T]{c.previousOf(batches[i]), batches[i]} {
+			batch, skipped := c.freeze(ctx, step)
+			generations, unmerged, stalled := c.mergeFrozen(ctx, batch, false)
+			if stalled != nil {
+				stop(stalled) // fail the remaining batches immediately
+			}
+			ended[i], failed[i] = append(ended[i], generations...), slices.Concat(failed[i], skipped, unmerged)
 		}
-		failed[i] = append(skipped, failed[i]...)
 	})
 	return slices.Concat(ended...), slices.Concat(failed...)
 }
 
+// previousOf returns the previous of those entries that have one.
+func (c *Cache[T]) previousOf(entries []*cached[T]) (previous []*cached[T]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range entries {
+		if e.previous != nil {
+			previous = append(previous, e.previous)
+		}
+	}
+	return previous
+}
+
+// busy returns the channel of the merge that holds an entry or its previous, or nil.
+func (e *cached[T]) busy() chan struct{} { return cmp.Or(e.previous, e).flushing }
+
 // freeze reserves the entries of batch that are still cached, and returns them. It first waits until no other
 // flush holds any of them, so that flushes cannot deadlock.
 //
-// After the process has ended, it reserves only possibly merged entries; [Cache.All] hands out the others.
+// If the cache is not alive, it reserves only possibly merged entries; [Cache.All] hands out the others.
 func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*cached[T], failed failures) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ctx.Err() == nil {
-		busy := slices.IndexFunc(batch, func(e *cached[T]) bool { return e.flushing != nil })
+		busy := slices.IndexFunc(batch, func(e *cached[T]) bool { return e.busy() != nil })
 		if busy < 0 {
 			break
 		}
-		other := batch[busy].flushing
+		other := batch[busy].busy()
 		c.mu.Unlock()
 		select {
 		case <-other:
@@ -257,12 +274,19 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 	}
 
 	cancelled := context.Cause(ctx)
-	stopped := errors.Join(c.p.Err(), cancelled)
+	stopped := errors.Join(context.Cause(c.alive), cancelled)
 	for _, e := range batch {
 		switch {
 		case e.lost != nil: // another merge has given the update up
 			failed = append(failed, failure{resource: e.ref.resource, err: e.lost})
-		case c.entries[e.name] != e: // merged or popped meanwhile
+		case e.gone:
+		case e.previous != nil:
+			failed = append(failed, failure{
+				resource: c.o.Prefix + e.name,
+				err:      withOutcome(ErrNotApplied, cmp.Or(e.previous.err, stopped)),
+			})
+		case stopped != nil && e.changed.IsZero():
+			failed = append(failed, failure{resource: c.o.Prefix + e.name, err: pendingError(stopped)})
 		case stopped != nil && !e.frozen():
 			failed = append(failed, failure{resource: c.o.Prefix + e.name, err: withOutcome(ErrNotApplied, stopped)})
 		case cancelled != nil:
@@ -283,13 +307,15 @@ func (c *Cache[T]) markFrozen(batch []*cached[T]) {
 	flushing := make(chan struct{})
 	for _, e := range batch {
 		e.flushing = flushing
+		if e.place != nil {
+			c.merging++
+		}
 	}
-	c.merging += len(batch)
 }
 
 // mergeFrozen merges reserved entries, and releases them. stalled is the error from [Process.mergeAll].
 func (c *Cache[T]) mergeFrozen(
-	ctx context.Context, batch []*cached[T],
+	ctx context.Context, batch []*cached[T], isCheckpoint bool,
 ) (ended []generationID, failed failures, stalled error) {
 	if len(batch) == 0 {
 		return nil, nil, nil
@@ -308,23 +334,15 @@ func (c *Cache[T]) mergeFrozen(
 	reserved := c.x.reserve(len(batch))
 	merges := make([]*merge, len(batch))
 	for i, e := range batch {
-		merges[i] = &merge{
-			ref:        e.ref,
-			recordType: c.recordType,
-			due:        e.began.Add(c.o.Hard),
-			noClaim:    i >= reserved,
-			doubt:      e.doubt,
-			split:      e.split,
-		}
-		merges[i].encode = func(stored []byte, storedType string) ([]byte, bool, error) {
-			return c.encode(e, stored, storedType)
-		}
+		merges[i] = c.newMerge(e, isCheckpoint)
+		merges[i].noClaim = i >= reserved
 	}
-	stalled = c.p.mergeAll(ctx, merges)
+	stalled = c.p.mergeAll(ctx, c.alive, merges)
 
 	ended, err := c.p.splitGenerations(ctx, merges)
 	c.x.reportRefusal("list the records that a merge has finished", err)
 	var claims []*job
+	var unclaimed []claimRequest
 	spilled := false // a record was left unclaimed for lack of room
 	for _, m := range merges {
 		if m.state != mergeApplied {
@@ -332,6 +350,9 @@ func (c *Cache[T]) mergeFrozen(
 		} else if m.receipt.endedGeneration {
 			ended = append(ended, generationID{resource: m.ref.resource, generation: m.receipt.completion.Generation})
 			spilled = spilled || m.noClaim
+			if m.empty && !m.noClaim {
+				unclaimed = append(unclaimed, claimRequest{resource: m.ref.resource, until: m.receipt.completion.Generation})
+			}
 		}
 		// A claim is held under the reference's owner name, which must stay registered until the claim ends.
 		if won := m.ref.claimOf(m.receipt.completion, c.recordType); won != nil {
@@ -342,11 +363,39 @@ func (c *Cache[T]) mergeFrozen(
 	}
 
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	// Under c.mu, so that a concurrent flush finds either the entry or its generation.
 	c.x.merged(reserved, ended, claims, spilled)
 	c.unfreeze(batch, merges)
+	c.mu.Unlock()
+
+	if len(unclaimed) > 0 {
+		c.x.claim(ctx, unclaimed, false) // a poll finds what this misses
+	}
 	return ended, failed, stalled
+}
+
+// newMerge returns the merge of a frozen entry.
+func (c *Cache[T]) newMerge(e *cached[T], isCheckpoint bool) *merge {
+	m := &merge{
+		ref:        e.ref,
+		recordType: c.recordType,
+		due:        e.began.Add(c.o.Hard),
+		empty:      e.changed.IsZero(),
+		doubt:      e.doubt,
+		split:      e.split,
+	}
+	if e.whole != nil {
+		m.holder = e.whole.ref
+		m.mustJoin = isCheckpoint && !e.split
+		m.due = m.due.Add(checkpointSlack)
+	}
+	if last := cmp.Or(e.whole, e).progress; last != nil {
+		m.stored, m.storedType = last.payload, c.recordType
+	}
+	m.encode = func(stored []byte, storedType string) ([]byte, bool, error) {
+		return c.encode(e, stored, storedType, m.mustJoin)
+	}
+	return m
 }
 
 // unfreeze releases reserved entries, and records the outcome of each merge. c.mu must be held.
@@ -354,20 +403,26 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 	close(batch[0].flushing)
 	close(c.merged)
 	c.merged = make(chan struct{})
-	c.merging -= len(batch)
 	for i, e := range batch {
 		m := merges[i]
+		if e.place != nil {
+			c.merging--
+		}
 		e.flushing = nil
 		e.doubt = m.doubt
 		e.split = m.split
 		c.lastErr = m.err
 		if !m.leavesCache() {
 			e.noteFailure(m.err)
-			c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
+			if e.place != nil {
+				c.order.MoveToFront(e.place) // mark the failed update as recently used, or it would block every eviction
+			}
 			continue
 		}
-		delete(c.entries, e.name)
-		c.order.Remove(e.place)
+		c.remove(e)
+		if e.whole != nil {
+			c.noteProgress(e, m)
+		}
 		if m.state == mergeExpired {
 			e.lost = m.err
 			c.unknown = append(c.unknown, e)
@@ -377,6 +432,7 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 
 // noteFailure schedules the next background merge. Only an invalid record backs off: it seldom mends by itself.
 func (e *cached[T]) noteFailure(err error) {
+	e.err = err
 	e.blocked = errors.Is(err, ErrBackpressure)
 	if errors.Is(err, ErrRecord) {
 		e.failures++

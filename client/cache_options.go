@@ -23,6 +23,8 @@ var (
 	// ErrBackpressure is returned, with [ErrNotApplied], when a cache is full of updates that it cannot merge, or too
 	// many records of one resource wait to be stored. Try again later.
 	ErrBackpressure = errors.New("client: back-pressure")
+	// ErrPartlyMerged is returned by [Cache.Pop] when a checkpoint has merged changes of the update. They will be stored.
+	ErrPartlyMerged = errors.New("client: partly merged")
 )
 
 // Update holds the callbacks of a [Cache] for records of type T. They may be called concurrently. A panic counts as an
@@ -76,7 +78,7 @@ type CacheOptions struct {
 	// prefixes, none of which may be a prefix of another. Default [DefaultPrefix].
 	Prefix string
 	// Type names the record type. A cache takes over a dead process's records only if Prefix and Type match. It
-	// merges into a record of another type or language only if Prefix is set and Type is not.
+	// never merges into a record of another Go type, and into Python's only if Prefix is set and Type is not.
 	// Default: the name of T without its package; set Type to the old name when you rename T.
 	Type string
 	// Size is the maximum number of cached updates. Adding another expires the least recently used one. Default
@@ -88,7 +90,7 @@ type CacheOptions struct {
 	// this age, even if other processes hold references. Default [DefaultHardSession].
 	Hard time.Duration
 	// OnError is called when merging a record fails in the background, and whenever storing one fails. Both are
-	// retried, unless the error wraps [ErrDeadLetter]. The name is empty if the process ends while updates are
+	// retried, unless the error wraps [ErrDeadLetter]. The name is empty if the process is closed while updates are
 	// cached, or if the cluster refuses a command of the background work, as for a missing permission. It may be called
 	// concurrently. Default: log a warning with [slog].
 	OnError func(name string, err error)

@@ -65,8 +65,7 @@ func (r *claimResult) deadLetter() error { return fmt.Errorf("%w: %s", ErrDeadLe
 
 // claimant is the identity under which one completion is claimed.
 //
-// Unlike a lock, such a claim does not tie the process to its session: losing the session cancels only the
-// execution, and the process continues in a new session.
+// Unlike a lock, such a claim does not count as a holding: losing the session cancels only the execution.
 type claimant struct {
 	session    session
 	owner      string
@@ -100,7 +99,7 @@ func (p *Process) claimAll(ctx context.Context, requests []claimRequest, sel sel
 	var open []int // the indexes of the requests that still need an answer
 	for i, q := range requests {
 		if s.lease.Err() != nil {
-			results[i].err = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
+			results[i].err = errUnconfirmed
 		} else if d := p.delays.get(q.resource); d.left() > 0 && !q.verify {
 			results[i] = claimResult{state: admin.RecordBackoff, retry: d.left(), lastError: d.lastError}
 		} else {

@@ -30,6 +30,9 @@ const MaxAddrs = 512
 // failover.
 const connLifetime = 5 * time.Minute
 
+// anyPassword logs in a user that has no password. Given an empty one, go-redis would act as the user "default".
+const anyPassword = "(none)"
+
 var (
 	// ErrConfig is returned for invalid configurations and options.
 	ErrConfig = errors.New("client: invalid configuration")
@@ -152,6 +155,9 @@ func New(cfg Config) (*Client, error) {
 // connect creates the pool.
 func (c *Client) connect(options redis.Options) {
 	c.options = options // go-redis modifies its copy
+	if options.Username != "" && options.Password == "" {
+		options.Password = anyPassword
+	}
 	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	c.redis = redis.NewClient(&options)
 }

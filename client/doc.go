@@ -16,7 +16,8 @@
 // # Locks
 //
 // A [Process] is a session, which holds locks, [Semaphore] permits and references until [Process.Close]. If the program
-// dies or is partitioned from the cluster, the cluster releases all of them; their contexts are cancelled first.
+// dies or is partitioned from the cluster, the cluster releases all of them; their contexts are cancelled first. After
+// an outage, the process goes on in a new session.
 //
 //	p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: "worker-1"})
 //
@@ -31,20 +32,13 @@
 //
 // # Elections
 //
-// The leader is the holder of a lock. Each candidate waits for that lock, with its own address as Meta:
+// Each candidate campaigns with a value, such as its address. The function lead runs while this process leads, and must
+// return when its context is cancelled. The process then campaigns again, also after an outage:
 //
-//	err = p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: "10.0.0.7:8080"})
+//	election := p.Election("scheduler.leader", "10.0.0.7:8080")
+//	err = election.Campaign(ctx, lead)
 //
-// The function lead runs while this process leads, and must return when its context is cancelled. After [ErrLost] or
-// [ErrSessionLost], close the Process, open a new one, and wait again. Any client can ask who leads:
-//
-//	info, err := c.Admin().Lock(ctx, "scheduler.leader")
-//	if err != nil && !errors.Is(err, redis.Nil) { // github.com/redis/go-redis/v9
-//		return err
-//	}
-//	if len(info.Holders) > 0 { // otherwise nobody leads
-//		leader = info.Holders[0].Meta
-//	}
+// [Election.Leader] returns the leader's value, and [Election.Observe] follows it.
 //
 // # References
 //

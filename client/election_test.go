@@ -12,9 +12,8 @@ import (
 	"phonond/client"
 )
 
-// Candidates wait for the same lock. Its holder is the leader, and others read the leader's address from the
-// lock's Meta. When the leader stops or dies, the next candidate gets the lock.
-func ExampleProcess_WithLock_election() {
+// Each candidate campaigns with its address. When the leader stops or dies, the next one leads.
+func ExampleElection() {
 	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
 		log.Fatal(err)
@@ -22,18 +21,6 @@ func ExampleProcess_WithLock_election() {
 	defer c.Close()
 	ctx := context.Background()
 
-	lead := func(ctx context.Context, l *client.Lock) error {
-		// ctx is cancelled when another process may have become the leader. Send l.Token() with each
-		// leader-only write, so that the storage can reject writes of earlier leaders.
-		info, err := c.Admin().Lock(ctx, l.Key())
-		if err != nil {
-			return err
-		}
-		for _, holder := range info.Holders { // a lost lock has no holder during its delay
-			fmt.Println("the leader is at", holder.Meta)
-		}
-		return ctx.Err()
-	}
 	var candidates sync.WaitGroup
 	for range 2 {
 		candidates.Go(func() {
@@ -42,7 +29,15 @@ func ExampleProcess_WithLock_election() {
 				log.Fatal(err)
 			}
 			defer p.Close(ctx)
-			if err := p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: "10.0.0.7:8080"}); err != nil {
+			election := p.Election("scheduler.leader", "10.0.0.7:8080")
+			err = election.Campaign(ctx, func(ctx context.Context, l *client.Lock) error {
+				// ctx is cancelled when another process may have become the leader. Send l.Token() with each
+				// leader-only write, so that the storage can reject writes of earlier leaders.
+				addr, _, err := election.Leader(ctx)
+				fmt.Println("the leader is at", addr)
+				return err
+			})
+			if err != nil {
 				log.Fatal(err)
 			}
 		})
@@ -53,7 +48,7 @@ func ExampleProcess_WithLock_election() {
 	// the leader is at 10.0.0.7:8080
 }
 
-// After losing its session, a client opens a new process and waits for its lock again.
+// After losing its session, a process waits for its lock again in a new one.
 func ExampleProcess() {
 	c, err := client.New(client.Config{URL: os.Getenv("PHONOND_URL")}) // such as redis://localhost
 	if err != nil {
@@ -80,21 +75,16 @@ func ExampleProcess() {
 		}
 		return nil
 	}
-	once := func() error {
-		p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: "importer"})
-		if err != nil {
-			return err
-		}
-		defer p.Close(ctx)
-		return p.WithLock(ctx, "import.lock", work)
+	p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: "importer"})
+	if err != nil {
+		log.Fatal(err)
 	}
+	defer p.Close(ctx)
 	for {
-		err := once()
+		err := p.WithLock(ctx, "import.lock", work)
 		switch {
 		case errors.Is(err, client.ErrSessionLost), errors.Is(err, client.ErrLost):
 			fmt.Println("lock lost, retrying")
-		case errors.Is(err, client.ErrNotApplied), errors.Is(err, client.ErrUnknownOutcome):
-			<-time.After(time.Second) // no node has answered: wait and retry
 		default:
 			fmt.Println("done:", err)
 			return

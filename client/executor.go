@@ -268,7 +268,7 @@ func (x *executor) admit(c *job) {
 // dispatch starts the workers and reporters that have something to do. x.mu must be held.
 func (x *executor) dispatch() {
 	// Claims that cannot be executed here are given back, so that other processes can take them.
-	if x.p.Err() != nil || x.stalled() {
+	if x.p.ended() != nil || x.stalled() {
 		for _, c := range append(x.queue, slices.Concat(x.parts...)...) {
 			x.reports = append(x.reports, &outcome{job: c, yield: true})
 		}
@@ -344,7 +344,7 @@ func (x *executor) sendReports(gather bool) {
 	x.mu.Unlock()
 
 	for _, e := range failed { // onError may call the cache, so this goroutine must hold nothing by now
-		if x.p.Err() == nil {
+		if x.p.ended() == nil {
 			x.onError(e.resource, e.callbackError())
 		}
 	}

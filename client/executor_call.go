@@ -180,7 +180,7 @@ func (x *executor) try(batch []*job) (failed []*job, err error) {
 	// their claims are given up without counting an attempt.
 	finished = append(finished, outcomesOf(ready, outcome{
 		yield:       err != nil,
-		interrupted: err != nil && errors.Is(x.p.Err(), ErrClosed),
+		interrupted: err != nil && errors.Is(x.p.ended(), ErrClosed),
 	})...)
 	return nil, nil
 }

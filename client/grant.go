@@ -75,7 +75,7 @@ const (
 func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*grant, error) {
 	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.newOwner()}
 	g.unregister = p.registerOwner(g.owner)
-	reply, sent, err := p.requestGrant(ctx, q, g.owner, mode)
+	reply, t, sent, err := p.requestGrant(ctx, q, g.owner, mode)
 	switch {
 	case errors.Is(err, redis.Nil):
 		err = ErrNotAcquired
@@ -89,7 +89,7 @@ func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*
 
 	g.token = uint64(reply[0])
 	p.mu.Lock()
-	g.ctx, g.end = context.WithCancelCause(p.ctx)
+	g.ctx, g.end = context.WithCancelCause(t.ctx)
 	p.held[g] = struct{}{}
 	p.mu.Unlock()
 	p.listening.Do(func() { p.start(p.listen) })
@@ -113,8 +113,8 @@ func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*
 // The reply has the fencing token, the remaining TTL, and the number of holds or permits.
 func (p *Process) requestGrant(
 	ctx context.Context, q grantRequest, owner string, mode waitMode,
-) (reply []int64, sent time.Time, err error) {
-	reply, err = inSession(ctx, p, owner, func(ctx context.Context, session string) ([]int64, error) {
+) (reply []int64, t *tenure, sent time.Time, err error) {
+	reply, t, err = inSession(ctx, p, owner, heldByProgram, func(ctx context.Context, session string) ([]int64, error) {
 		if mode == failIfHeld { // a non-blocking caller should not wait long for the cluster either
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, p.c.timeout)
@@ -135,7 +135,7 @@ func (p *Process) requestGrant(
 		}
 		return wire.Numbers(v, err)
 	})
-	return reply, sent, err
+	return reply, t, sent, err
 }
 
 // waitForGrant sends an acquire command with WAIT and blocks until it is granted. If the connection breaks, it
@@ -224,10 +224,10 @@ func (g *grant) ended() error {
 
 // release releases the grant, even if ctx is done. If the grant was already lost, it returns the cause.
 func (g *grant) release(ctx context.Context) error {
+	defer g.unregister()
 	if !g.forget() {
 		return g.ended()
 	}
-	defer g.unregister()
 
 	g.end(context.Canceled)
 	g.renewing.Lock()

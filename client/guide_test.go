@@ -1,16 +1,17 @@
 package client_test
 
 import (
+	"bufio"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"phonond/client"
 )
@@ -22,34 +23,38 @@ func connect(clientDir string) (*client.Client, error) {
 	return client.New(client.Config{URL: clientDir, Region: "us-west-1"})
 }
 
-// campaign waits until this process is the leader, and calls lead. When the leadership is lost, it starts again.
-// It returns an error if it cannot open a session, as when no node is reachable.
-func campaign(ctx context.Context, c *client.Client, addr string, lead func(context.Context, *client.Lock) error) error {
-	for {
-		p, err := c.OpenProcess(ctx, client.ProcessOptions{Name: addr, TTL: 10 * time.Second})
+// campaign calls lead whenever this process is the leader, until ctx is done. The context of lead is cancelled before
+// another process leads.
+func campaign(ctx context.Context, p *client.Process, addr string, lead func(context.Context, *client.Lock) error) error {
+	return p.Election("scheduler.leader", addr).Campaign(ctx, lead)
+}
+
+// follow calls use with the address of each new leader, or with "" while there is none.
+func follow(ctx context.Context, p *client.Process, use func(addr string)) error {
+	for addr, err := range p.Election("scheduler.leader", "").Observe(ctx) {
 		if err != nil {
 			return err
 		}
-		// The context of lead is cancelled before another process leads.
-		err = p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: addr})
-		p.Close(ctx)
-		lost := errors.Is(err, client.ErrLost) || errors.Is(err, client.ErrSessionLost)
-		if !lost || ctx.Err() != nil {
-			return err
-		}
+		use(addr)
 	}
+	return nil
 }
 
-// leader returns the address of the leader, or "" if there is none.
-func leader(ctx context.Context, c *client.Client) (string, error) {
-	info, err := c.Admin().Lock(ctx, "scheduler.leader")
-	if errors.Is(err, redis.Nil) {
-		return "", nil
+// startCluster runs an empty cluster on free ports until the test ends, and returns its URL.
+func startCluster(t *testing.T) string {
+	dev := exec.Command("phonond", "dev", "--port", "0", "--topology", "test=1")
+	output, _ := dev.StdoutPipe()
+	if err := dev.Start(); err != nil {
+		t.Fatal(err)
 	}
-	if err != nil || len(info.Holders) == 0 { // a lost lock has no holder during its delay
-		return "", err
+	t.Cleanup(func() { dev.Process.Signal(os.Interrupt); dev.Wait() })
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if url, ok := strings.CutPrefix(lines.Text(), "url"); ok {
+			return strings.TrimSpace(url)
+		}
 	}
-	return info.Holders[0].Meta, nil
+	t.Fatal("phonond dev has exited")
+	return ""
 }
 
 // upload sends a file, with at most ten concurrent uploads across all machines.
@@ -121,14 +126,17 @@ func TestGoClientGuideExamplesRun(t *testing.T) {
 	check(err)
 	defer p.Close(ctx)
 
-	nobody, err := leader(ctx, c)
-	check(err)
-	fmt.Fprintf(out, "the leader is %q\n", nobody)
-	check(campaign(ctx, c, "10.0.0.7:8080", func(ctx context.Context, _ *client.Lock) error {
-		addr, err := leader(ctx, c)
-		fmt.Fprintf(out, "the leader is %q\n", addr)
-		return err
+	following, stop := context.WithCancel(ctx)
+	leaders, ended := make(chan string), make(chan error)
+	go func() { ended <- follow(following, p, func(addr string) { leaders <- addr }) }()
+	fmt.Fprintf(out, "the leader is %q\n", <-leaders)
+	check(campaign(ctx, p, "10.0.0.7:8080", func(context.Context, *client.Lock) error {
+		fmt.Fprintf(out, "the leader is %q\n", <-leaders)
+		return nil
 	}))
+	fmt.Fprintf(out, "the leader is %q\n", <-leaders)
+	stop()
+	fmt.Fprintln(out, errors.Is(<-ended, context.Canceled))
 
 	check(upload(ctx, p, "a.txt", func(_ context.Context, file string) error {
 		fmt.Fprintln(out, "sent:", file)
@@ -142,6 +150,8 @@ func TestGoClientGuideExamplesRun(t *testing.T) {
 	fmt.Fprintln(out, errors.Is(setBalance(ctx, p, db, 7, 200), client.ErrLost), db.balance)
 	const want = `the leader is ""
 the leader is "10.0.0.7:8080"
+the leader is ""
+true
 sent: a.txt
 balance: 100
 true 100
@@ -161,7 +171,16 @@ func TestNobodyLeadsDuringTheDelayOfALostLock(t *testing.T) {
 	l := must(p.TryLock(ctx, "scheduler.leader", client.LockOptions{Meta: "10.0.0.7:8080", Delay: time.Hour}))
 	must(c.Admin().ForceLock(ctx, l.Key(), l.Token(), "test"))
 
-	if addr, err := leader(ctx, c); addr != "" || err != nil {
+	if addr, ok, err := p.Election(l.Key(), "").Leader(ctx); ok || err != nil {
 		t.Errorf("got the leader %q and the error %v, want neither", addr, err)
+	}
+}
+
+func TestFixtureOfTheGuideStartsACluster(t *testing.T) {
+	t.Setenv("PATH", filepath.Dir(program))
+	c := must(client.New(client.Config{URL: startCluster(t)}))
+	defer c.Close()
+	if n, err := c.Do(t.Context(), "INCR", "visits"); n != int64(1) {
+		t.Errorf("INCR = %v, %v, want 1", n, err)
 	}
 }

@@ -44,7 +44,8 @@ type Lock struct{ *grant }
 // Redis clients take with SET NX. Like a [sync.Mutex], it is not reentrant.
 //
 // If ctx is done first, Lock returns its error immediately, and a grant that arrives later is released in the
-// background. While no node is reachable, Lock keeps waiting until the session is lost.
+// background. Lock keeps waiting through an outage, unless the process loses another of the program's locks, permits or
+// references. It then returns [ErrSessionLost].
 func (p *Process) Lock(ctx context.Context, key string, o LockOptions) (*Lock, error) {
 	return p.lock(ctx, []string{key}, o, queueIfHeld)
 }
@@ -150,8 +151,8 @@ type Semaphore struct {
 	meta  string
 }
 
-// Semaphore returns the semaphore at key with limit permits, at least 1. All users must pass the same limit:
-// the cluster rejects a different one while permits are held.
+// Semaphore returns the semaphore at key with limit permits, at least 1. Each request is granted by its own
+// limit, so a rolling deployment can change it. A limit that an operator has set with SEM.LIMIT prevails.
 func (p *Process) Semaphore(key string, limit int) Semaphore {
 	return Semaphore{p: p, key: key, limit: limit}
 }

@@ -16,11 +16,14 @@ import (
 // cluster has two regions with one node each. The examples find it in PHONOND_URL.
 var cluster *proctest.Cluster
 
+// program is the path of phonond.
+var program string
+
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "phonond-examples-")
 	check(err)
 	defer os.RemoveAll(dir)
-	program, err := proctest.Build(context.Background(), dir)
+	program, err = proctest.Build(context.Background(), dir)
 	check(err)
 	cluster, err = proctest.New(proctest.Options{
 		Program: program,

@@ -55,6 +55,12 @@ type merge struct {
 	recordType string
 	due        time.Time // when the record's generation must end
 	noClaim    bool      // the executor has no room for the record
+	// holder is set for a checkpoint. It is the entry's own reference, which keeps the merge from ending the generation.
+	holder *Reference
+	// mustJoin is set if the merge should rather fail than start a record of its own.
+	mustJoin bool
+	// empty is set if checkpoints have merged the whole update, so that REF.RELEASE takes the place of REF.MERGE.
+	empty bool
 	// encode returns the record with the update merged into it. stored is nil if there is no record. If stored
 	// cannot be decoded without loss, encode returns the update alone, and sets split.
 	encode func(stored []byte, storedType string) (payload []byte, split bool, err error)
@@ -64,7 +70,7 @@ type merge struct {
 	err     error        // of the latest attempt
 	receipt mergeReceipt // zero unless the state is mergeApplied
 
-	stored     []byte // the record as last reported by the cluster
+	stored     []byte // the record as last seen or written
 	storedType string
 	// conflicts counts the replies that had another record. The first is not a lost race, since the first attempt is
 	// sent without knowing the record.
@@ -72,7 +78,7 @@ type merge struct {
 	contended time.Time // when the first conflict occurred
 
 	// These hold in any state, and are never reset.
-	sessionEnded bool // the cluster has replied NOSESSION, so no delayed REF.ACQUIRE can restore the reference
+	sessionEnded bool // all sessions of the process have ended, so no delayed REF.ACQUIRE can restore the reference
 	split        bool // an attempt has asked to end the stored record's generation
 }
 
@@ -130,7 +136,7 @@ func (m *merge) noteNoReference(now time.Time, receiptTTL time.Duration) error {
 		return fmt.Errorf("the update was sent %v ago, and its receipt may have expired", age.Round(time.Second))
 	}
 
-	// The merge is known to have failed only once the session has ended. Until then, a delayed REF.ACQUIRE
+	// The merge is known to have failed only once the sessions have ended. Until then, a delayed REF.ACQUIRE
 	// could restore the reference and let a delayed REF.MERGE succeed.
 	m.state = mergeUnreferenced
 	if m.sessionEnded {
@@ -142,8 +148,8 @@ func (m *merge) noteNoReference(now time.Time, receiptTTL time.Duration) error {
 // mergeAll merges updates in pipelines until all have finished. It returns an error if ctx is done or no merge
 // finishes for [Process.stallTimeout].
 //
-// After the process has ended, it only resolves merges of unknown outcome, which needs no session.
-func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
+// Once alive is done, it only resolves merges of unknown outcome, which needs no session.
+func (p *Process) mergeAll(ctx, alive context.Context, merges []*merge) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(p.stallTimeout(), func() {
@@ -154,9 +160,11 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 	open := slices.Clone(merges)
 	for wait := retryEvery; len(open) > 0; {
 		active := open[:min(len(open), p.c.window.size())]
-		p.acquireMissing(ctx, active)
-		p.reacquire(ctx, active)
-		p.sendMerges(ctx, active)
+		if alive.Err() == nil {
+			p.acquireMissing(ctx, active)
+		}
+		p.reacquire(ctx, alive, active)
+		p.sendMerges(ctx, alive, active)
 
 		failing := slices.ContainsFunc(active, (*merge).retrying)
 		before := len(open)
@@ -176,7 +184,7 @@ func (p *Process) mergeAll(ctx context.Context, merges []*merge) (err error) {
 
 	for _, m := range merges {
 		if m.state != mergeApplied {
-			m.err = m.failure(err, p.Err())
+			m.err = m.failure(err, context.Cause(alive))
 		}
 	}
 	return err
@@ -192,22 +200,27 @@ func (m *merge) failure(stopped, processErr error) error {
 			err = fmt.Errorf("%w: last attempt: %w", err, m.err)
 		}
 	}
-	if m.doubt.exists() {
+	switch {
+	case m.empty:
+		return pendingError(err)
+	case m.doubt.exists():
 		return withOutcome(ErrUnknownOutcome, err)
 	}
 	return withOutcome(ErrNotApplied, err)
 }
 
-// acquireMissing acquires the references that were never held. That takes a round trip of its own. If REF.ACQUIRE and
+// acquireMissing acquires the references that are not held. That takes a round trip of its own. If REF.ACQUIRE and
 // REF.MERGE shared a pipeline, a delayed copy of it could arrive after the receipt has been evicted, restore the
-// reference, and apply the update a second time.
+// reference, and apply the update a second time. For the same reason, a merge in doubt must first learn its outcome.
 func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
 	var missing []*merge
 	var refs []*Reference
 	for _, m := range merges {
-		if !m.ref.held.Load() && p.Err() == nil {
-			missing = append(missing, m)
-			refs = append(refs, m.ref)
+		if m.holder != nil && !m.holder.isHeld() {
+			missing, refs = append(missing, m), append(refs, m.holder)
+		}
+		if !m.ref.isHeld() && !m.doubt.exists() && m.state == mergePending {
+			missing, refs = append(missing, m), append(refs, m.ref)
 		}
 	}
 	for i, err := range p.acquireAll(ctx, refs) {
@@ -219,44 +232,48 @@ func (p *Process) acquireMissing(ctx context.Context, merges []*merge) {
 
 // reacquire repeats REF.ACQUIRE for the references that the cluster has removed. It reuses the owner name, so
 // that a delayed REF.MERGE and its retry cannot both be applied.
-func (p *Process) reacquire(ctx context.Context, merges []*merge) {
+func (p *Process) reacquire(ctx, alive context.Context, merges []*merge) {
 	var lost []*merge
-	var commands [][]any
-	session := p.ID()
+	var refs []*Reference
 	for _, m := range merges {
-		if m.state != mergeUnreferenced {
-			continue
-		}
-		if p.Err() == nil || m.doubt.exists() {
-			lost = append(lost, m)
-			commands = append(commands, []any{"REF.ACQUIRE", m.ref.resource, m.ref.owner, "SESSION", session})
+		if m.state == mergeUnreferenced && (alive.Err() == nil || m.doubt.exists()) {
+			lost, refs = append(lost, m), append(refs, m.ref)
 		}
 	}
 
-	for i, r := range p.c.pipeline(ctx, commands) {
-		_, err := p.noteUnknownOutcome(r.value, r.err)
-		switch m := lost[i]; {
+	for i, err := range p.acquireAll(ctx, refs) {
+		switch m, ended := lost[i], p.ended(); {
 		case err == nil, redis.HasErrorPrefix(err, "MERGED"): // MERGED means that REF.MERGE will find a receipt
 			m.state = mergePending
-		case errors.Is(p.wrapSessionLost(session, err), ErrSessionLost):
+		case ended == nil || err != errUnconfirmed && err != errNoSession:
+			m.fail(err)
+		case err == errUnconfirmed: // the session of the ended process is still open, and has the reference
+			m.state = mergePending
+		case p.countUnclosed(0) == 0:
 			// The next REF.MERGE reveals whether an earlier attempt was applied.
 			m.state = mergePending
 			m.sessionEnded = true
 		default:
-			m.fail(err)
+			m.fail(ended)
 		}
 	}
 }
 
+// isReady reports whether the next attempt may be sent.
+func (m *merge) isReady() bool {
+	isHeld := m.ref.isHeld() && (m.holder == nil || m.holder.isHeld())
+	return m.state == mergePending && (isHeld || m.doubt.exists())
+}
+
 // sendMerges makes one attempt for each merge that is ready for it.
-func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
+func (p *Process) sendMerges(ctx, alive context.Context, merges []*merge) {
 	var ready []*merge
 	for _, m := range merges {
-		switch ended := p.Err(); {
+		switch ended := context.Cause(alive); {
 		case m.finished():
 		case ended != nil && !m.doubt.exists():
 			m.fail(ended)
-		case m.state == mergePending && m.ref.held.Load():
+		case m.isReady():
 			ready = append(ready, m)
 		}
 	}
@@ -264,7 +281,7 @@ func (p *Process) sendMerges(ctx context.Context, merges []*merge) {
 	var batch []attempt
 	size := 0
 	for _, m := range ready {
-		a := attempt{merge: m, complete: !time.Now().Before(m.due)}
+		a := attempt{merge: m, complete: m.holder == nil && !time.Now().Before(m.due)}
 		if err := p.c.encodeAttempt(ctx, &a); err != nil {
 			m.fail(err)
 			continue

@@ -14,7 +14,7 @@ import (
 	"phonond/client/internal/wire"
 )
 
-// attempt is one call of REF.MERGE.
+// attempt is one call of REF.MERGE, or of REF.RELEASE for an empty merge.
 type attempt struct {
 	*merge
 	payload  []byte
@@ -36,6 +36,9 @@ func (a attempt) canJoin(batch []attempt, size int) bool {
 
 // encodeAttempt sets an attempt's payload. An update that cannot join the stored record starts a record of its own.
 func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
+	if a.empty {
+		return nil
+	}
 	a.payload, a.splits, err = a.encode(a.stored, a.storedType)
 	if err != nil {
 		return err
@@ -43,8 +46,11 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 	a.risky, err = c.checkSize(ctx, len(a.payload))
 	tooLarge := errors.Is(err, ErrRecord) && a.stored != nil
 	starving := err == nil && a.starves()
-	if !tooLarge && !starving {
+	switch {
+	case !tooLarge && !starving:
 		return err
+	case a.mustJoin:
+		return errCannotJoin
 	}
 
 	a.payload, _, err = a.encode(nil, "")
@@ -60,6 +66,11 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 const longestMaxAge = 1 << 40
 
 func (a attempt) command() []any {
+	if a.empty {
+		// The reply does not tell the record's type, so the executor claims the record later. The timer that the
+		// checkpoints have set takes the place of COMPLETE.
+		return []any{"REF.RELEASE", a.ref.resource, a.ref.owner, "DEFER"}
+	}
 	// The digest "*" matches any record. A split does not depend on the stored record, so it uses "*", and cannot lose
 	// another race.
 	expected := "*"
@@ -100,7 +111,10 @@ func (p *Process) sendAttempts(ctx context.Context, batch []attempt) {
 func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	m := a.merge
 	err := r.err
-	if err == nil {
+	switch {
+	case m.empty:
+		err = m.recordRelease(r)
+	case err == nil:
 		err = p.recordReply(a, r.value, sent)
 	}
 	if err == nil {
@@ -109,10 +123,26 @@ func (p *Process) recordResult(a attempt, r result, sent time.Time) {
 	}
 
 	mayBeApplied := errors.Is(err, ErrUnknownOutcome) || errors.Is(err, wire.ErrBadReply)
-	if mayBeApplied && !m.doubt.exists() {
+	if mayBeApplied && !m.empty && !m.doubt.exists() {
 		m.doubt = doubt{since: sent}
 	}
 	m.fail(err)
+}
+
+// recordRelease records the result of REF.RELEASE.
+func (m *merge) recordRelease(r result) (err error) {
+	if errors.Is(r.err, redis.Nil) {
+		// An earlier attempt may have ended the generation. Another reference and release yield one to wait for.
+		m.state = mergeUnreferenced
+		return nil
+	}
+	if r.err != nil {
+		return r.err
+	}
+	if m.receipt.completion, m.receipt.endedGeneration, err = parseRelease(m.ref.resource, r.value); err == nil {
+		m.state = mergeApplied
+	}
+	return err
 }
 
 // recordReply records the reply to an attempt, which is one of these lists:
@@ -130,6 +160,7 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 			return err
 		}
 		m.state = mergeApplied
+		m.stored, m.storedType = a.payload, m.recordType
 		m.receipt = mergeReceipt{completion: completion, endedGeneration: last}
 		return nil
 	case len(list) >= 3 && list[0] == "changed":

@@ -190,3 +190,16 @@ func TestCacheNamesACommandThatTheServerLacks(t *testing.T) {
 		t.Errorf("MergeAll = %v with %d cached updates, want the command and 1", err, cache.Len())
 	}
 }
+
+func TestUserWithoutAPasswordIsNotTheDefaultUser(t *testing.T) {
+	admin := clientWith(t, client.Config{})
+	must(admin.Do(t.Context(), "ACL", "SETUSER", "reader", "on", "nopass", "+acl|whoami", "+@connection"))
+	defer admin.Do(t.Context(), "ACL", "DELUSER", "reader")
+	for user, want := range map[string]any{"reader": "reader", "nobody": nil} {
+		c := must(client.New(client.Config{URL: "redis://" + user + "@" + cluster.Nodes()[0].RESP}))
+		defer c.Close()
+		if got, err := c.Do(t.Context(), "ACL", "WHOAMI"); got != want {
+			t.Errorf("the user %s acts as %v (%v), want %v", user, got, err, want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ const (
 
 var (
 	// ErrSessionLost is returned when a process's session has ended or was not confirmed in time. It is also
-	// the cancellation cause of the process's contexts.
+	// the cancellation cause of the contexts of all that the process held.
 	ErrSessionLost = errors.New("client: session lost")
 	// ErrLost is returned when a lock, permits or a reference is lost, because its TTL expired or a command
 	// such as LOCK.FORCE or DEL removed it.
@@ -45,45 +45,48 @@ type ProcessOptions struct {
 	// OnJeopardy is called with true when the session has been unconfirmed for half its TTL, and with false
 	// once it is confirmed again. Meanwhile the process still holds its locks, but should not start long work.
 	OnJeopardy func(inJeopardy bool)
-	// OnLost is called once if the session is lost while the process holds anything, after all its contexts are
-	// cancelled. The error wraps [ErrSessionLost]. The process is then unusable: open a new one.
+	// OnLost is called whenever a session is lost while the process holds anything, after all its contexts are
+	// cancelled. The error wraps [ErrSessionLost].
 	OnLost func(error)
 }
 
-// Process is a cluster session that holds locks, permits and references. The client renews it in the
-// background. When the session ends, for any reason, the cluster releases everything it holds.
+// Process holds locks, permits and references in a cluster session, which the client renews in the background. When
+// the session ends, for any reason, the cluster releases everything it holds.
 //
-// If no node is reachable, the session is lost within its TTL. [Process.Context] is then cancelled and the
-// caller must open a new process, even if the cluster responds a moment later, because others may hold the
-// locks by then. A process that holds nothing instead opens a new session automatically, and rejoins the back
-// of any queues that it was waiting in.
+// If no node is reachable, the session is lost within its TTL. Its locks, permits and references then stay lost, even
+// if the cluster responds a moment later, because others may hold them by then. The process opens a new session as
+// soon as it can, and later calls use that. Its caches keep their updates.
 //
 // A Process is safe for concurrent use. Besides the client's pool, it uses one connection for heartbeats,
 // another once it has held anything, and one per lock that it is waiting for.
 type Process struct {
 	c    *Client
 	o    ProcessOptions
-	ctx  context.Context // cancelled when the session is lost
+	ctx  context.Context // cancelled when the process or its client is closed
 	end  context.CancelCauseFunc
 	done sync.WaitGroup
 	// renewNow requests an immediate heartbeat; confirmed signals a successful one.
 	renewNow, confirmed chan struct{}
+	lostNow             chan error // passes a loss to OnLost
 	listening           sync.Once
 	forbiddenPause      time.Duration // [forbiddenPause], except in tests
 	delays              delayTable
 	callbacks           retryPolicy // for each [Complete]
 
-	mu         sync.Mutex
-	session    session
-	valid      bool      // the session is known to last until validUntil
-	validUntil time.Time // when the session may expire, on the clock of [Client.now]
-	stopTimer  func()    // cancels the timer for validUntil
-	losses     int64     // the session's count of lost grants, as of the last comparison with the cluster
-	held       map[*grant]struct{}
-	// busy holds the owner names in use: true if the owner holds a grant, false while its request is in flight.
-	busy          map[string]bool
-	orphansUntil  time.Time // until when heartbeats look for grants that the process holds unknowingly
-	scanScheduled bool      // a scan for grants that the process holds unknowingly is scheduled
+	mu            sync.Mutex
+	session       session
+	valid         bool      // the session is known to last until validUntil
+	validUntil    time.Time // when the session may expire, on the clock of [Client.now]
+	stopTimer     func()    // cancels the timer for validUntil
+	losses        int64     // the session's count of lost grants, as of the last comparison with the cluster
+	held          map[*grant]struct{}
+	tenure        *tenure
+	lostTenure    *tenure               // the one that [Process.Context] reports as lost, or nil
+	owners        map[string]ownerState // the owner names in use
+	unreleased    int                   // owners in the state lostByProgram
+	unclosed      int                   // replaced sessions that the cluster may still have
+	orphansUntil  time.Time             // until when heartbeats look for grants that the process holds unknowingly
+	scanScheduled bool                  // a scan for grants that the process holds unknowingly is scheduled
 	executors     []*executor
 }
 
@@ -106,7 +109,8 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		renewNow:  make(chan struct{}, 1),
 		confirmed: make(chan struct{}, 1),
 		held:      map[*grant]struct{}{},
-		busy:      map[string]bool{},
+		lostNow:   make(chan error, 1),
+		owners:    map[string]ownerState{},
 		stopTimer: func() {},
 
 		forbiddenPause: forbiddenPause,
@@ -127,6 +131,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 	p.ctx, p.end = context.WithCancelCause(context.Background())
 	forget := context.AfterFunc(c.open, func() { p.end(fmt.Errorf("%w: the client is closed", ErrSessionLost)) })
 	context.AfterFunc(p.ctx, func() { forget() })
+	p.tenure = p.newTenure()
 	p.begin(id, sent)
 	p.start(p.keepAlive)
 	if o.OnJeopardy != nil || o.OnLost != nil {
@@ -141,12 +146,25 @@ func (p *Process) ID() string { return p.current().id }
 // Name returns the name of the process.
 func (p *Process) Name() string { return p.o.Name }
 
-// Context is cancelled when the session is lost, with a cause that wraps [ErrSessionLost], or when the process
-// is closed ([ErrClosed]).
-func (p *Process) Context() context.Context { return p.ctx }
+// Context is cancelled when a session is lost while the process holds anything, with a cause that wraps
+// [ErrSessionLost], or when the process is closed ([ErrClosed]).
+//
+// So that no loss goes unnoticed, it returns a new context only once the process has a new session, and the program has
+// released each lock, permit and reference that it has lost.
+func (p *Process) Context() context.Context {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.unreleased == 0 && p.isConfirmed() {
+		p.lostTenure = nil
+	}
+	return cmp.Or(p.lostTenure, p.tenure).ctx
+}
 
-// Err returns why the process has ended, or nil if it has not.
-func (p *Process) Err() error { return context.Cause(p.ctx) }
+// Err returns why [Process.Context] is cancelled, or nil if it is not.
+func (p *Process) Err() error { return context.Cause(p.Context()) }
+
+// ended returns why the process has ended, or nil if it has not.
+func (p *Process) ended() error { return context.Cause(p.ctx) }
 
 // Close cancels the process's contexts, waits for background work such as a [Complete], and closes the session,
 // which releases everything it holds. If ctx is done, Close still tries for up to five seconds. If the cluster
@@ -214,19 +232,30 @@ func (p *Process) runCallbacks() {
 		select {
 		case <-p.confirmed:
 		case <-begins:
+		case err := <-p.lostNow:
+			p.callOnLost(err)
 		case <-p.ctx.Done():
-			if err := p.Err(); err != ErrClosed && p.o.OnLost != nil {
-				p.o.OnLost(err)
+			select {
+			case err := <-p.lostNow:
+				p.callOnLost(err)
+			default:
+				p.callOnLost(p.ended())
 			}
 			return
 		}
 	}
 }
 
+func (p *Process) callOnLost(err error) {
+	if err != ErrClosed && p.o.OnLost != nil {
+		p.o.OnLost(err)
+	}
+}
+
 // withProcess returns a child of ctx that is also cancelled when the process ends.
 func (p *Process) withProcess(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(p.ctx, func() { cancel(p.Err()) })
+	stop := context.AfterFunc(p.ctx, func() { cancel(p.ended()) })
 	return ctx, func() {
 		stop()
 		cancel(nil)
@@ -241,8 +270,8 @@ func (p *Process) stallTimeout() time.Duration { return max(p.c.timeout, p.o.TTL
 func (p *Process) failure(ctx context.Context, err error) error {
 	ended := ctx.Err()
 	switch {
-	case p.Err() != nil:
-		return p.Err()
+	case p.ended() != nil:
+		return p.ended()
 	case ended == nil || !isUnavailable(err):
 		return err
 	case errors.Is(err, ended):

@@ -40,9 +40,11 @@ func (c *Cache[T]) owns(resource, recordType string) bool {
 
 // shares reports whether the cache may merge into a stored value with this type name: see [CacheOptions.Type].
 func (c *Cache[T]) shares(recordType string) bool {
-	sharedByPrefix := c.o.Prefix != DefaultPrefix && c.o.Type == ""
-	return recordType == "" || recordType == c.recordType || sharedByPrefix
+	return !c.isForeign(recordType) || c.sharesPrefix() && !strings.HasPrefix(recordType, goTypePrefix)
 }
+
+// sharesPrefix reports whether the program expects records of other types or languages under its prefix.
+func (c *Cache[T]) sharesPrefix() bool { return c.o.Prefix != DefaultPrefix && c.o.Type == "" }
 
 // codec converts between records and payloads. Its methods return a callback's panic as an error.
 type codec[T any] struct {
@@ -130,19 +132,28 @@ func (c *codec[T]) adopt(update T) (T, error) {
 	if err := c.check(update); err != nil {
 		return update, err
 	}
-	if own, ok := copyRecord(update, c.isJSON); ok {
+	return c.clone(update)
+}
+
+// clone returns a copy of a record that shares no memory with it.
+func (c *codec[T]) clone(record T) (T, error) {
+	if own, ok := copyRecord(record, c.isJSON); ok {
 		return own, nil
 	}
-	_, own, err := c.marshal(update)
+	_, own, err := c.marshal(record)
 	return own, err
 }
 
 // encode implements merge.encode for an entry: it merges the entry's update into the stored record, and encodes the
 // result. If split is true, the payload is the update alone.
-func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (payload []byte, split bool, err error) {
+func (c *Cache[T]) encode(
+	e *cached[T], stored []byte, storedType string, mustJoin bool,
+) (payload []byte, split bool, err error) {
 	record := e.record
 	switch {
 	case stored == nil:
+	case !c.shares(storedType) && c.sharesPrefix():
+		split = true // also with mustJoin, because the update could never join that record
 	case !c.shares(storedType):
 		err = fmt.Errorf("its type is %q, not %q: use another Prefix, or the same Type", storedType, c.recordType)
 	default:
@@ -156,6 +167,9 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (paylo
 		} else if !c.isForeign(storedType) || errors.Is(err, ErrUnknownField) {
 			// The stored record is corrupt, or has a field that this program would drop. It is left as it is, and the
 			// update starts a new record. An undecodable record of another type remains an error.
+			if mustJoin {
+				return nil, false, errCannotJoin
+			}
 			split = true
 			err = nil
 		}

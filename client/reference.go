@@ -13,7 +13,7 @@ import (
 	"phonond/client/internal/wire"
 )
 
-// Reference is a counted reference to a resource, released at the latest when its process ends. The count
+// Reference is a counted reference to a resource, released at the latest when its session ends. The count
 // includes clients of the Python library phonon.
 //
 // Those clients remove references that have been unused for half an hour. If they share the resource, call
@@ -23,8 +23,8 @@ type Reference struct {
 	resource   string
 	owner      string
 	generation uint64
-	unregister func()      // releases the owner name; see [Process.registerOwner]
-	held       atomic.Bool // the reference has been acquired, and generation is set
+	unregister func()                 // releases the owner name; see [Process.registerOwner]
+	tenure     atomic.Pointer[tenure] // in which it was last acquired; nil until generation is set
 	released   atomic.Bool
 }
 
@@ -33,7 +33,7 @@ type Reference struct {
 // errors are those of [Process.Lock], and [ErrBackpressure].
 func (p *Process) Reference(ctx context.Context, resource string) (*Reference, error) {
 	r := p.newReference(resource)
-	if err := r.take(ctx); err != nil {
+	if err := r.take(ctx, heldByProgram); err != nil {
 		r.unregister()
 		return nil, err
 	}
@@ -48,8 +48,8 @@ func (p *Process) newReference(resource string) *Reference {
 }
 
 // take acquires the reference. It is idempotent per owner.
-func (r *Reference) take(ctx context.Context) error {
-	reply, err := inSession(ctx, r.p, r.owner, func(asking context.Context, session string) ([]int64, error) {
+func (r *Reference) take(ctx context.Context, as ownerState) error {
+	reply, t, err := inSession(ctx, r.p, r.owner, as, func(asking context.Context, session string) ([]int64, error) {
 		return retry(asking, func() ([]int64, error) {
 			v, err := r.p.c.doCancelable(asking, "REF.ACQUIRE", r.resource, r.owner, "SESSION", session)
 			return wire.Numbers(r.p.noteUnknownOutcome(v, err))
@@ -58,19 +58,25 @@ func (r *Reference) take(ctx context.Context) error {
 	if err != nil {
 		return wrapBackpressure(err)
 	}
-	return r.acquired(reply)
+	return r.acquired(reply, t)
 }
 
 // acquired records the reply to a REF.ACQUIRE that [Process.keep] has accepted.
 //
 // The reply has the reference count and the generation.
-func (r *Reference) acquired(reply []int64) error {
+func (r *Reference) acquired(reply []int64, t *tenure) error {
 	if len(reply) != 2 {
 		return wire.ErrBadReply
 	}
 	r.generation = uint64(reply[1])
-	r.held.Store(true)
+	r.tenure.Store(t)
 	return nil
+}
+
+// isHeld reports whether the reference has been acquired, and was not lost with its session.
+func (r *Reference) isHeld() bool {
+	t := r.tenure.Load()
+	return t != nil && t.ctx.Err() == nil
 }
 
 // The cluster keeps auxiliary keys for a resource R, such as R.lock, and places them in R's group by their suffix. If a
@@ -104,7 +110,7 @@ func unescaped(resource string) string {
 	return resource
 }
 
-// acquireAll makes one attempt to acquire each reference, in one pipeline.
+// acquireAll makes one attempt to acquire each of a cache's references, in one pipeline.
 func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
 	session := p.ID()
 	commands := make([][]any, len(refs))
@@ -115,18 +121,31 @@ func (p *Process) acquireAll(ctx context.Context, refs []*Reference) []error {
 	for i, answer := range p.c.pipeline(ctx, commands) {
 		reply, err := wire.Numbers(p.noteUnknownOutcome(answer.value, answer.err))
 		err = p.wrapSessionLost(session, err)
+		var t *tenure
+		if err == nil {
+			t = p.keep(refs[i].owner, session, heldByCache)
+		}
 		switch {
-		case err == nil && p.keep(refs[i].owner, session):
-			errs[i] = refs[i].acquired(reply)
-		case err == nil, errors.Is(err, ErrSessionLost):
+		case t != nil:
+			errs[i] = refs[i].acquired(reply, t)
+		case err == nil:
 			signal(p.renewNow)
-			errs[i] = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
+			errs[i] = errUnconfirmed
+		case errors.Is(err, ErrSessionLost):
+			signal(p.renewNow)
+			errs[i] = errNoSession
 		default:
 			errs[i] = err
 		}
 	}
 	return errs
 }
+
+// The errors of a request that can succeed once a heartbeat has confirmed or replaced the session.
+var (
+	errUnconfirmed = fmt.Errorf("%w: the session is unconfirmed", ErrNotApplied)
+	errNoSession   = fmt.Errorf("%w: the session has ended", ErrNotApplied)
+)
 
 // wrapBackpressure wraps an error in ErrBackpressure if it means that the resource's queue of completions is full.
 func wrapBackpressure(err error) error {
@@ -193,6 +212,9 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 		return false, nil
 	}
 	defer r.unregister()
+	if lost := context.Cause(r.tenure.Load().ctx); lost != nil {
+		return false, lost
+	}
 	later, cancel := withGracePeriod(ctx)
 	defer cancel()
 	if complete == nil {
@@ -209,13 +231,13 @@ func (r *Reference) Release(ctx context.Context, complete Complete) (last bool, 
 }
 
 // claimOf returns the claim that the release of the reference has won, or nil if c has no token. The claim inherits the
-// reference's owner name, which counts as holding a grant. Losing the session therefore ends the process, so the
-// process's context can serve as the claim's lease.
+// reference's owner name, which counts as holding a grant. Losing the session therefore ends the tenure, whose context
+// can serve as the claim's lease.
 func (r *Reference) claimOf(c Completion, recordType string) *job {
 	if c.Token == 0 {
 		return nil
 	}
-	return &job{Completion: c, recordType: recordType, lease: r.p.ctx, unregister: r.unregister, fresh: true}
+	return &job{Completion: c, recordType: recordType, lease: r.tenure.Load().ctx, unregister: r.unregister, fresh: true}
 }
 
 // abandon releases a reference. If it was the last, another process must store the resource's payload.
@@ -233,7 +255,7 @@ func (p *Process) abandon(ctx context.Context, resource, owner string) (c Comple
 func (p *Process) dereference(
 	ctx context.Context, resource, owner string, options ...any,
 ) (c Completion, last bool, err error) {
-	if err := p.Err(); err != nil {
+	if err := p.ended(); err != nil {
 		return c, false, err
 	}
 	// REF.RELEASE is idempotent: a retry after releasing the last reference gets the same reply.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +12,7 @@ import (
 	"phonond/client/internal/wire"
 )
 
-// session is a process's current session. If it is lost while the process holds nothing, the process opens
-// another.
+// session is a process's current session. If it is lost, the process opens another.
 type session struct {
 	id  string
 	ctx context.Context // cancelled when the session is replaced or the process ends
@@ -20,7 +20,7 @@ type session struct {
 	// lease is cancelled once the session may have expired. A later successful heartbeat replaces it.
 	lease    context.Context
 	endLease context.CancelFunc
-	// over is set once the cluster reports that the session has ended. Late heartbeat replies are then ignored.
+	// over is set once the session has ended, or its grants were reported lost. Late heartbeat replies are then ignored.
 	over bool
 }
 
@@ -74,10 +74,23 @@ func (p *Process) reopenSession(conn *dedicatedConn, limit time.Duration) error 
 		return err
 	}
 	old := p.ID()
+	p.countUnclosed(1)
 	p.begin(id, sent)
 	// Close the old session: it may still exist and hold grants that this process no longer tracks.
-	p.start(func() { p.c.doRetrying(p.ctx, "SESSION.CLOSE", old) })
+	p.start(func() {
+		if _, err := p.c.doRetrying(p.ctx, "SESSION.CLOSE", old); err == nil {
+			p.countUnclosed(-1)
+		}
+	})
 	return nil
+}
+
+// countUnclosed changes and returns the number of replaced sessions that the cluster may still have.
+func (p *Process) countUnclosed(change int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unclosed += change
+	return p.unclosed
 }
 
 // confirm extends the session's validity to one TTL after the given send time of a successful request.
@@ -107,18 +120,14 @@ func (p *Process) left() time.Duration {
 }
 
 // expire runs at the given time, when the session's validity ends. Unless a heartbeat has extended it since,
-// expire ends the process if it holds any lock, permit or reference.
+// the process loses all that it holds.
 func (p *Process) expire(until time.Time) {
 	p.mu.Lock()
-	over := p.validUntil.Equal(until)
-	if over {
+	defer p.mu.Unlock()
+	if p.validUntil.Equal(until) {
 		p.valid = false
 		p.session.endLease()
-	}
-	lost := over && p.holds()
-	p.mu.Unlock()
-	if lost {
-		p.end(fmt.Errorf("%w: not confirmed by any node for %v", ErrSessionLost, p.o.TTL))
+		p.loseHoldings(fmt.Errorf("%w: not confirmed by any node for %v", ErrSessionLost, p.o.TTL))
 	}
 }
 
@@ -128,55 +137,38 @@ func (p *Process) isConfirmed() bool {
 	return p.valid && !p.session.over && p.c.until(p.validUntil) > 0
 }
 
-// holds reports whether the process holds any lock, permit or reference. p.mu must be held.
-func (p *Process) holds() bool {
-	for _, holds := range p.busy {
-		if holds {
-			return true
-		}
-	}
-	return false
-}
-
 // wrapSessionLost wraps an error in ErrSessionLost if it means that the session has ended. If this is the current
-// session, and the process holds anything, the process ends, too.
+// session, the process loses all that it holds.
 func (p *Process) wrapSessionLost(id string, err error) error {
 	if !redis.HasErrorPrefix(err, "NOSESSION") {
 		return err
 	}
 	err = fmt.Errorf("%w: %w", ErrSessionLost, err)
 	p.mu.Lock()
-	lost := p.session.id == id && p.holds()
+	defer p.mu.Unlock()
 	if p.session.id == id {
 		p.session.over = true
 		p.session.endLease()
-	}
-	p.mu.Unlock()
-	if lost {
-		p.end(err)
+		p.loseHoldings(err)
 	}
 	return err
 }
 
-// keep records that owner holds a grant in the given session. It returns false if that session was replaced or
-// may have expired.
-func (p *Process) keep(owner, id string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.ctx.Err() != nil || p.session.id != id || !p.isConfirmed() {
-		return false
-	}
-	p.busy[owner] = true
-	return true
-}
-
 // inSession calls ask, which must be idempotent, to acquire a grant for owner in the current session. If the
-// session is lost before that completes, it retries in the next session.
+// session is lost before that completes, it retries in the next session. But the program's own request fails if the
+// program has lost another grant, on which it may depend.
 func inSession[T any](
-	ctx context.Context, p *Process, owner string, ask func(ctx context.Context, id string) (T, error),
-) (none T, _ error) {
-	asking, cancel := p.withProcess(ctx)
+	ctx context.Context, p *Process, owner string, as ownerState, ask func(ctx context.Context, id string) (T, error),
+) (none T, _ *tenure, _ error) {
+	asking, cancel := context.WithCancel(ctx)
 	defer cancel()
+	interrupted := p.ctx
+	if as == heldByProgram {
+		interrupted = p.currentTenure().program
+	}
+	defer context.AfterFunc(interrupted, cancel)()
+	failure := func(err error) error { return cmp.Or(context.Cause(interrupted), p.failure(ctx, err)) }
+
 	for {
 		s := p.current()
 		during, cancel := context.WithCancel(asking)
@@ -184,21 +176,23 @@ func inSession[T any](
 		v, err := ask(during, s.id)
 		stop()
 		cancel()
-		if err == nil && p.keep(owner, s.id) {
-			return v, nil
+		if err == nil {
+			if t := p.keep(owner, s.id, as); t != nil {
+				return v, t, nil
+			}
 		}
 
 		err = p.wrapSessionLost(s.id, err)
 		sessionLost := s.ctx.Err() != nil || errors.Is(err, ErrSessionLost)
 		if err != nil && !sessionLost {
-			return none, p.failure(ctx, err)
+			return none, nil, failure(err)
 		}
 		// The session is lost or unconfirmed, so even a successful reply cannot be relied on. A heartbeat will confirm
 		// the session or replace it, and then the request is repeated.
 		signal(p.renewNow)
 		if !pause(asking, jitter(retryEvery)) {
 			p.scheduleOrphanScan() // the request may have been granted; a background scan then releases the grant
-			return none, p.failure(ctx, fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(asking)))
+			return none, nil, failure(fmt.Errorf("%w: %w", ErrUnknownOutcome, context.Cause(asking)))
 		}
 	}
 }

@@ -162,7 +162,7 @@ func (p *Process) scheduleOrphanScan() {
 // releaseOrphan releases a grant of the session, unless this process is still using its owner name.
 func (p *Process) releaseOrphan(o owned) {
 	p.mu.Lock()
-	_, known := p.busy[o.Owner]
+	_, known := p.owners[o.Owner]
 	p.mu.Unlock()
 	if known {
 		return
@@ -185,17 +185,4 @@ func (p *Process) releaseOrphan(o owned) {
 // resourceOf returns the resource name R of a key of the form phonon_R plus suffix.
 func resourceOf(key, suffix string) string {
 	return strings.TrimSuffix(strings.TrimPrefix(key, "phonon_"), suffix)
-}
-
-// registerOwner marks a single-use owner name as in use, so that the background scan does not release its
-// grants. Call the returned function after the release, or if nothing was acquired.
-func (p *Process) registerOwner(owner string) (over func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.busy[owner] = false
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.busy, owner)
-	}
 }

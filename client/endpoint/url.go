@@ -66,7 +66,7 @@ func ParseURL(text string) (URL, error) {
 		u.Addrs = append(u.Addrs, addr)
 	}
 	path, query, _ := strings.Cut(tail, "?")
-	if db := strings.TrimPrefix(path, "/"); db != "" {
+	if db := strings.TrimSuffix(strings.TrimPrefix(path, "/"), "/"); db != "" {
 		if err := u.setDB(db); err != nil {
 			return URL{}, err
 		}

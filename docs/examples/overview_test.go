@@ -8,8 +8,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"phonond/client"
 )
 
@@ -43,21 +41,12 @@ func TestOverviewLocksElectsAndCounts(t *testing.T) {
 	}
 
 	var leader string
-	ask := func() error {
-		info, err := c.Admin().Lock(ctx, "scheduler.leader")
-		if err != nil && !errors.Is(err, redis.Nil) { // github.com/redis/go-redis/v9
-			return err
-		}
-		if len(info.Holders) > 0 { // otherwise nobody leads
-			leader = info.Holders[0].Meta
-		}
-		return nil
+	lead := func(ctx context.Context, l *client.Lock) (err error) {
+		leader, _, err = p.Election(l.Key(), "").Leader(ctx)
+		return err
 	}
-	if err := ask(); leader != "" || err != nil {
-		t.Errorf("before the election, got the leader %q (%v)", leader, err)
-	}
-	lead := func(context.Context, *client.Lock) error { return ask() }
-	err = p.WithLock(ctx, "scheduler.leader", lead, client.LockOptions{Meta: "10.0.0.7:8080"})
+	election := p.Election("scheduler.leader", "10.0.0.7:8080")
+	err = election.Campaign(ctx, lead)
 	if leader != "10.0.0.7:8080" || err != nil {
 		t.Errorf("got the leader %q (%v), want 10.0.0.7:8080", leader, err)
 	}

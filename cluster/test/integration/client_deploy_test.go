@@ -101,17 +101,17 @@ func TestRetiredFieldIsDropped(t *testing.T) {
 	}, oneNode)
 }
 
-func TestUnnamedTypesWithOnePrefixMerge(t *testing.T) {
+func TestUnnamedTypesWithOnePrefixAreStoredSeparately(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		ctx := context.Background()
-		d, o := &deploy{}, client.CacheOptions{Prefix: "stats."}
-		first, firstClient := cacheWith(t, c, d.v1(), o, `{"Day": {"Views": 1000}}`)
+		a, b, o := &deploy{}, &deploy{}, client.CacheOptions{Prefix: "stats."}
+		first, firstClient := cacheWith(t, c, a.v1(), o, `{"Day": {"Views": 1000}}`)
 		defer firstClient.Close()
-		second, secondClient := cacheWith(t, c, d.v2(), o, `{"Day": {"Views": 1}}`)
+		second, secondClient := cacheWith(t, c, b.v2(), o, `{"Day": {"Views": 1}}`)
 		defer secondClient.Close()
-		if err := errors.Join(first.ExpireAll(ctx), second.ExpireAll(ctx)); err != nil || d.views.Load() != 1001 {
-			t.Errorf("flush = %v with %d of 1001 views stored", err, d.views.Load())
+		if err := errors.Join(first.ExpireAll(ctx), second.ExpireAll(ctx)); err != nil || a.views.Load() != 1000 || b.views.Load() != 1 {
+			t.Errorf("flush = %v with %d and %d views stored, want 1000 and 1", err, a.views.Load(), b.views.Load())
 		}
 	}, oneNode)
 }

@@ -193,43 +193,6 @@ func TestCacheFlushAppliesEachUpdateOnceUnderFaults(t *testing.T) {
 	}, twoByTwo...)
 }
 
-func TestCacheKeepsUpdatesAfterSessionLoss(t *testing.T) {
-	t.Parallel()
-	withCluster(t, func(t *testing.T, c *Cluster) {
-		for _, noticed := range []bool{false, true} {
-			stored := &recorder{}
-			w := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{OnError: stored.onError})
-			for i := range 100 {
-				w.set(fmt.Sprint(i), "event")
-			}
-			w.do("SESSION.CLOSE", w.p.ID())
-			if noticed {
-				c.Wait("OnError to report the unmerged updates", func() bool {
-					stored.mu.Lock()
-					defer stored.mu.Unlock()
-					return len(stored.errs) == 1 && strings.Contains(stored.errs[0], "100 updates")
-				})
-			}
-			for _, flush := range []func(context.Context) error{w.ExpireAll, w.Close} {
-				if err := flush(context.Background()); !errors.Is(err, client.ErrSessionLost) || errors.Is(err, client.ErrUnknownOutcome) {
-					t.Errorf("unexpected flush result: %v", err)
-				}
-			}
-			if n := len(maps.Collect(w.All())); n != 100 {
-				t.Errorf("All yields %d of 100 updates", n)
-			}
-			// A second worker cleans up after the closed session, whose records are empty, so nothing is stored.
-			next := c.worker(t, &commitTap{}, stored.update(), client.CacheOptions{})
-			next.waitEmpty(c)
-			if got := stored.got(); got != "" {
-				t.Errorf("executed %.60q, want nothing", got)
-			}
-			w.cl.Close()
-			next.cl.Close()
-		}
-	}, twoByTwo...)
-}
-
 // TestCacheReportsFlushOutcomeAfterLostReplyAndOutage makes all nodes unreachable after a REF.MERGE. The client learns the
 // outcome if the server still remembers the merge, and otherwise reports it as unknown.
 //
@@ -238,15 +201,15 @@ func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
 		for _, tt := range []struct {
-			outage       time.Duration
-			delivered    bool
-			all, unknown int
+			outage    time.Duration
+			delivered bool
+			unknown   int
 		}{
-			{outage: time.Minute, delivered: true, all: 0, unknown: 0},
-			{outage: time.Minute, all: 1, unknown: 0},
-			{outage: 11 * time.Minute, delivered: true, all: 0, unknown: 1},
+			{outage: time.Minute, delivered: true},
+			{outage: time.Minute},
+			{outage: 11 * time.Minute, delivered: true, unknown: 1},
 		} {
-			_, u := newStore()
+			s, u := newStore()
 			w := c.worker(t, &commitTap{}, u, client.CacheOptions{OnError: func(string, error) {}})
 			w.set("a", "event")
 			w.net.onCommit(func(send func()) bool {
@@ -265,10 +228,14 @@ func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 			time.Sleep(tt.outage)
 			w.net.down.Store(false)
 			c.Wait("the client to reconnect", func() bool { return w.cl.Redis().Set(context.Background(), "k", 1, 0).Err() == nil })
-			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != tt.all || unknown != tt.unknown {
+			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != 0 || unknown != tt.unknown {
 				t.Errorf("%+v: after the outage, %d updates are unmerged and %d have an unknown outcome", tt, all, unknown)
 			}
-			w.do("FLUSHALL")
+			w.do("DEL", "k")
+			w.waitEmpty(c)
+			if n := (&database{store: s}).events(t); n != 1 {
+				t.Errorf("%+v: %d events are stored, want 1", tt, n)
+			}
 			w.cl.Close()
 		}
 	}, twoByTwo...)
