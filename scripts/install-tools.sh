@@ -98,6 +98,8 @@ if [ "${1-}" = snippets ]; then
 	need curl curl
 	need gunicorn gunicorn
 	need haproxy haproxy
+	need nodejs node
+	need npm npm
 	need prometheus prometheus
 fi
 if [ "${1-}" = alerts ]; then

@@ -85,7 +85,7 @@ unset MAKEFLAGS MFLAGS SEED SEEDS FIRST FOR FAULTS ONLY SIMFLAGS SEARCH MIXED DE
 	$(cut -d' ' -f1 <<<"$checks" | tr 'a-z-' 'A-Z_')
 
 # "performance" runs the workloads that have a table in the manual, and "bench" the others.
-export PERFORMANCE=-dry-run BENCHFLAGS="-work incrs,gets,regions,large-sadd,large-zadd,snapshots"
+export PERFORMANCE=-dry-run BENCHFLAGS="-work incrs,gets,zipf,regions,large-sadd,large-zadd,snapshots"
 
 passed() { grep -qs '^passed' "$results/$1"; }
 

@@ -27,7 +27,7 @@ GO_ALL = GOWORK='$(CURDIR)/scripts/go.work' $(GO)
 # Packages whose tests run clusters of real processes and take minutes: "make test-processes".
 # "make test" and "make test-long" share all other packages except those in APART, which have their own targets.
 PROCESSES = ./scripts/lab/e2e ./cmd/internal/transfer ./scripts/lab/compat/commands $(KUBERNETES) ./docs/examples \
-	./scripts/lab/e2e/snippets $(MIXING)
+	./scripts/lab/e2e/snippets ./scripts/lab/e2e/exactlyonce/deploying $(MIXING)
 MIXING = ./scripts/lab/e2e/exactlyonce/mixing
 KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./cluster/test/sim/mutationtest

@@ -85,7 +85,8 @@ upgrade: lab ## Runs a rolling upgrade from 0.7.0 to this version, under load.
 	exec bin/lab upgrade $(UPGRADE)
 
 UPDATES_WORKERS = $(addprefix $(CURDIR)/scripts/lab/,e2e/exactlyonce/worker \
-	bench/newkeys/worker.py bench/aggregate/worker.py e2e/snippets/testdata/count_under_lock.py)
+	bench/newkeys/worker.py bench/aggregate/worker.py e2e/snippets/testdata/count_under_lock.py \
+	e2e/exactlyonce/deploying/testdata/worker.py)
 
 # Examples: UPDATES="-clients 0.7.0", UPDATES="-only aggregating", UPDATES="-only go/storing/outage"
 .PHONY: updates
@@ -143,6 +144,7 @@ bin/drivers/bin/pytest:
 .PHONY: snippets-tools
 snippets-tools:
 	@scripts/install-tools.sh snippets
+	@$(MAKE) -s scripts/lab/compat/clients/node/node_modules
 
 .PHONY: life
 life: lab ## Grows, shrinks, moves and recovers a cluster, and restores a backup after each step.

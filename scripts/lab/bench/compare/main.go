@@ -75,7 +75,7 @@ func parse(args []string) (o options, err error) {
 	})
 	fs.BoolVar(&o.alone, "alone", false,
 		"measure throughput without redis-server and etcd; the ratios are then to the first -beside")
-	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` that the workloads flush, keys and aggregate also measure")
+	fs.StringVar(&o.release, "release", "", "the `release, commit or directory` that the workloads flush, keys, zipf and aggregate also measure")
 	fs.StringVar(&o.config, "config", "", "`settings` for the phonond clusters, such as \"log_store: bolt\"")
 	fs.StringVar(&o.profile, "profile", "",
 		"`directory` for CPU profiles of the nodes; they cover the whole run, so select workloads with -work")
@@ -87,7 +87,7 @@ func parse(args []string) (o options, err error) {
 INCR (incr), GET (get), take and release references (cycle), contend for one lock (lock),
 kill the leader (kill), use keys of a far region (regions), use everywhere keys (everywhere),
 flush a cache of updates (flush), add updates under new keys (keys), store a million objects (memory),
-SET during snapshots (snapshots); also count events in PostgreSQL (aggregate),
+SET during snapshots (snapshots); also count events in PostgreSQL (aggregate), add updates under popular keys (zipf),
 pipelines of 100 INCR (incrs) or GET (gets),
 SET (set), a small script (script), replication across regions (wan), the leader's serial CPU time (ceiling),
 memory of small collections (shapes), peak memory (peak), and one client beside the bare Raft library (limit).

@@ -26,22 +26,16 @@ type keyWorkers struct {
 }
 
 // rates are a worker's events per second: until its cache was full, and until all events were stored.
-type rates struct{ burst, sustained float64 }
+type rates struct {
+	burst, sustained float64
+	records          float64 // how many it has stored
+}
 
 // compareNewKeys prints the rates of the clients, and with -release also of that release's, all on the same cluster.
 // The worker acquires references in the background, and executes records in batches of 100, which it only counts.
 func (s *servers) compareNewKeys(ctx context.Context, o options) error {
-	versions, err := buildKeyWorkers(ctx, filepath.Join(s.dir, newKeys), o.release)
+	versions, leader, err := s.prepareKeyWorkers(ctx, o)
 	if err != nil {
-		return err
-	}
-	leader, err := s.clusters[0].currentLeader(ctx)
-	if err != nil {
-		return err
-	}
-	starting, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	if err := leader.AwaitLatestFeatures(starting); err != nil {
 		return err
 	}
 	far, err := listenFar(leader.Addr())
@@ -75,6 +69,60 @@ func (s *servers) compareNewKeys(ctx context.Context, o options) error {
 	return nil
 }
 
+func (s *servers) prepareKeyWorkers(ctx context.Context, o options) ([]keyWorkers, *proctest.Node, error) {
+	dir, err := os.MkdirTemp(s.dir, newKeys)
+	if err != nil {
+		return nil, nil, err
+	}
+	versions, err := buildKeyWorkers(ctx, dir, o.release)
+	if err != nil {
+		return nil, nil, err
+	}
+	leader, err := s.clusters[0].currentLeader(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	starting, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	return versions, leader, leader.AwaitLatestFeatures(starting)
+}
+
+// zipf names the workload in which one worker's cache gets events on 100,000 keys, with a Zipf distribution.
+const zipf = "zipf"
+
+// zipfTime is the least duration of a round, which has to include several checkpoints.
+const zipfTime = 10 * time.Second
+
+// compareZipf prints the rates of the clients, and with -release also of that release's, all on the same cluster.
+func (s *servers) compareZipf(ctx context.Context, o options) error {
+	versions, leader, err := s.prepareKeyWorkers(ctx, o)
+	if err != nil {
+		return err
+	}
+	fmt.Println("| Zipf on 100,000 keys | cache | events/s until stored | records |\n|---|---|--:|--:|")
+	defer fmt.Println()
+	for _, client := range []string{rig.Go, rig.Python} {
+		for _, cache := range []struct{ name, flag string }{
+			{"default", "-foreground"}, {"background references", "-size=10000"}, {"likewise, for all keys", "-size=200000"},
+		} {
+			var sustained, records [2][]float64
+			for range o.rounds {
+				for i, v := range versions {
+					r, err := v.measure(ctx, client, leader.Addr(), max(o.each, zipfTime), "-zipf", zipfKeys, cache.flag)
+					if err != nil {
+						return err
+					}
+					sustained[i], records[i] = append(sustained[i], r.sustained), append(records[i], r.records)
+				}
+			}
+			for i, v := range versions {
+				fmt.Printf("| %s | %s | %.0f | %.0f |\n", clientLabel(client, v.release), cache.name, middle(sustained[i]), middle(records[i]))
+			}
+		}
+	}
+	return nil
+}
+
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // buildKeyWorkers returns the workers of this checkout, and those of the release unless it is "".
@@ -100,17 +148,17 @@ func buildKeyWorkers(ctx context.Context, dir, release string) (all []keyWorkers
 	return all, nil
 }
 
-func (k keyWorkers) measure(ctx context.Context, client, addr string, d time.Duration) (r rates, _ error) {
+func (k keyWorkers) measure(ctx context.Context, client, addr string, d time.Duration, flags ...string) (r rates, _ error) {
 	cmd := exec.CommandContext(ctx, k.program)
 	if client == rig.Python {
 		cmd = exec.CommandContext(ctx, "/usr/bin/python3", k.script)
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(k.source, "client/python"))
 	}
 	cmd.Args = append(cmd.Args, "-addr", addr, "-collection", fmt.Sprint(time.Now().UnixNano()), "-seconds", fmt.Sprint(d.Seconds()))
-	cmd.Stderr = os.Stderr
+	cmd.Args, cmd.Stderr = append(cmd.Args, flags...), os.Stderr
 	out, err := cmd.Output()
 	if err == nil {
-		_, err = fmt.Sscan(string(out), &r.burst, &r.sustained)
+		_, err = fmt.Sscan(string(out), &r.burst, &r.sustained, &r.records)
 	}
 	if err != nil {
 		return r, fmt.Errorf("%s: %w", cmd, err)

@@ -83,6 +83,7 @@ var customWorkloads = map[string]func(s *servers, ctx context.Context, o options
 	everywhere:      (*servers).compareEverywhere,
 	wan:             (*servers).compareWAN,
 	newKeys:         (*servers).compareNewKeys,
+	zipf:            (*servers).compareZipf,
 	aggregating:     (*servers).compareAggregators,
 	ceiling:         (*servers).compareCeilings,
 	shapes:          (*servers).compareShapes,

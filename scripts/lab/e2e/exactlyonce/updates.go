@@ -11,6 +11,7 @@
 //	merging      caches, with a fault of a worker at each step of the merge protocol; also for released clients
 //	storing      caches that write to PostgreSQL, with faults of the database and the cluster
 //	aggregating  aggregators that write to PostgreSQL, MariaDB and SQLite, with faults of all three kinds
+//	deploying    a test of its own: workers as in the README, through deployments, outages and kills
 //	mixing       a test of its own, which uses the rig's workers: wrong clusters, databases, tables, names and files
 //
 // A new fault goes into a workload's table: merging/faults.go, storing/trials.go or aggregating/trials.go. The flags

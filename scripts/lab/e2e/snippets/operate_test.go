@@ -239,3 +239,63 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.run(snippet(t, "operate/settings.md", "--client-address"))
 	m.expect("cat phonond-cluster/nodes/use1-b/phonond.yaml", `advertise: "?203.0.113.2:7000`)
 }
+
+// countWithIoredis takes one lock from three tasks on one connection, until the file "stop" exists.
+const countWithIoredis = `
+import { existsSync, appendFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { redis, withLock } from "./locks.mjs";
+
+let holders = 0, last = 0;
+await Promise.all([1, 2, 3].map(async () => {
+  while (!existsSync("stop")) await withLock("counter", async (token) => {
+    if (++holders > 1 || token <= last) throw new Error("two holders");
+    last = token;
+    await sleep(20);
+    appendFileSync("grants", "granted\n");
+    holders--;
+  });
+}));
+const revoked = withLock("counter", async (token, signal) => {
+  await redis.call("LOCK.FORCE", "counter", token);
+  await new Promise((resolve) => signal.addEventListener("abort", resolve));
+});
+console.log(await revoked.catch((error) => error.name), await redis.exists("counter"));
+redis.disconnect();
+`
+
+func TestRecipeForIoredisHoldsLocksThroughAFailover(t *testing.T) {
+	t.Parallel()
+	modules := filepath.Join(checkout, "scripts/lab/compat/clients/node/node_modules")
+	testtool.Need(t, "node")
+	m := newMachines(t, "phonond-cluster")
+	m.run(snippet(t, "operate/deploy.md", "phonond init --cluster"))
+	for node, region := range regions {
+		m.run(fmt.Sprintf("phonond init %s/%s=%[2]s.example.com,%s", region, node, hosts[node]))
+	}
+	for node := range regions {
+		m.install(node, node)
+	}
+	m.awaitHealthy(4)
+
+	m.write("locks.mjs", m.local(snippet(t, "use/redis-locks.md", "ioredis", "26379", port(m.ports[":26379"]), "30_000", "15_000")))
+	m.write("count.mjs", countWithIoredis)
+	m.run("ln -s " + modules + " .; node count.mjs >count.log 2>&1 &")
+	const grants = "test -s grants || cat count.log; wc -l <grants"
+	m.await(grants, `^([3-9]|\d\d+)$`)
+
+	master := m.run("admin -p " + port(m.ports[":26379"]) + " SENTINEL GET-MASTER-ADDR-BY-NAME mymaster 2>/dev/null")
+	for node := range regions {
+		if strings.HasPrefix(master, hosts[node]) {
+			check(t, m.process(node).Kill())
+			master = ""
+		}
+	}
+	if master != "" {
+		t.Fatalf("the master %q is none of the nodes", master)
+	}
+	m.run("rm grants")
+	m.await(grants, `^([3-9]|\d\d+)$`)
+	m.run("touch stop")
+	m.await("tail -n 5 count.log", "AbortError 0$")
+}
