@@ -64,16 +64,16 @@ var snippets = map[string]map[string]int{
 	"use/aggregators.md":         {byPython: 3},
 	"use/django.md":              {byPython: 3},
 	"use/failover.md":            {bySnippets: 1},
-	"use/go-client.md":           {byGoGuide: 7, byPublished: 1}, // and one that the published manual omits
+	"use/go-client.md":           {byGoGuide: 8, byPublished: 1}, // and one that the published manual omits
 	"use/import.md":              {bySnippets: 3},
 	"use/lock-command.md":        {bySnippets: 2},
 	"use/locks.md":               {byPython: 2},
 	"use/logs.md":                {byPython: 1},
 	"use/phonon.md":              {bySnippets: 3},
 	"use/port-phonon.md":         {byPython: 1},
-	"use/python.md":              {byPython: 3, bySnippets: 1, byPackages: 1},
+	"use/python.md":              {byPython: 4, bySnippets: 1, byPackages: 1},
 	"use/reads.md":               {bySnippets: 2},
-	"use/redis-locks.md":         {byPython: 2},
+	"use/redis-locks.md":         {byPython: 2, bySnippets: 1},
 	"use/references.md":          {byPython: 2},
 }
 
