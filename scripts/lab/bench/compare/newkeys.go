@@ -25,10 +25,11 @@ type keyWorkers struct {
 	source, program, script string
 }
 
-// rates are a worker's events per second: until its cache was full, and until all events were stored.
+// rates are a worker's events per second: into its cache, and until all events were stored. On new keys, the first
+// ends when the cache is full.
 type rates struct {
 	burst, sustained float64
-	records          float64 // how many it has stored
+	records          float64 // how many it has stored for 1,000 events
 }
 
 // compareNewKeys prints the rates of the clients, and with -release also of that release's, all on the same cluster.
@@ -99,24 +100,26 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println("| Zipf on 100,000 keys | cache | events/s until stored | records |\n|---|---|--:|--:|")
+	fmt.Println("| Zipf on 100,000 keys | cache | events/s into the cache | until stored | records per 1,000 events |\n|---|---|--:|--:|--:|")
 	defer fmt.Println()
 	for _, client := range []string{rig.Go, rig.Python} {
 		for _, cache := range []struct{ name, flag string }{
 			{"default", "-foreground"}, {"background references", "-size=10000"}, {"likewise, for all keys", "-size=200000"},
 		} {
-			var sustained, records [2][]float64
+			var taken, sustained, records [2][]float64
 			for range o.rounds {
 				for i, v := range versions {
 					r, err := v.measure(ctx, client, leader.Addr(), max(o.each, zipfTime), "-zipf", zipfKeys, cache.flag)
 					if err != nil {
 						return err
 					}
-					sustained[i], records[i] = append(sustained[i], r.sustained), append(records[i], r.records)
+					taken[i], sustained[i] = append(taken[i], r.burst), append(sustained[i], r.sustained)
+					records[i] = append(records[i], r.records)
 				}
 			}
 			for i, v := range versions {
-				fmt.Printf("| %s | %s | %.0f | %.0f |\n", clientLabel(client, v.release), cache.name, middle(sustained[i]), middle(records[i]))
+				fmt.Printf("| %s | %s | %.0f | %.0f | %.1f |\n", clientLabel(client, v.release), cache.name,
+					middle(taken[i]), middle(sustained[i]), middle(records[i]))
 			}
 		}
 	}

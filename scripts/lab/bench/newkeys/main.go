@@ -1,6 +1,6 @@
 // Command newkeys is the Go worker of the workloads "keys" and "zipf" of "make bench". For a while it adds events to a
-// cache, by default each on a new key, and then it flushes. It prints the events per second until the cache was full,
-// those until all were stored, and the number of records.
+// cache, by default each on a new key, and then it flushes. It prints the events per second into the cache, those until
+// all were stored, and the records per 1,000 events.
 //
 // It also builds against the client of a release.
 package main
@@ -87,9 +87,12 @@ func main() {
 			burst = rate()
 		}
 	}
+	if *zipf > 0 { // few of the events fill the cache
+		burst = rate()
+	}
 	check(cache.Close(ctx))
 	if stored.Load() != int64(events) {
 		log.Fatalf("the flush has returned with %d of %d events stored", stored.Load(), events)
 	}
-	fmt.Println(burst, rate(), writes.Load())
+	fmt.Println(burst, rate(), 1000*float64(writes.Load())/float64(events))
 }

@@ -52,7 +52,9 @@ with phonond.Client(options.addr) as client, phonond.Process(client) as process:
         events += 1
         if events <= cache.max_entries:
             burst = events / (time.monotonic() - began)
+    if keys:  # few of the events fill the cache
+        burst = events / (time.monotonic() - began)
     cache.expire_all()
     if sum(stored) != events:
         sys.exit(f"the flush has returned with {sum(stored)} of {events} events stored")
-    print(burst, events / (time.monotonic() - began), len(stored))
+    print(burst, events / (time.monotonic() - began), 1000 * len(stored) / events)
