@@ -16,6 +16,8 @@ type app struct {
 	name     string
 	table    string
 	callback bool
+	// refusedNamesake is set once an aggregator of its name has a mismatch in another database.
+	refusedNamesake bool
 
 	files []*file
 	log   string // a path

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -91,12 +92,21 @@ func (r *run) phononctl(c cluster, args ...string) {
 var advice = regexp.MustCompile(`"phononctl (records [^"]+)"`)
 
 // follow runs the command that an error names.
-func (r *run) follow(c cluster, refusal string) {
+func (r *run) follow(c cluster, refusal string, flags ...string) {
 	command := advice.FindStringSubmatch(refusal)
 	if command == nil {
 		r.violation("the error names no command: %s", refusal)
 	}
-	r.phononctl(c, append(strings.Fields(command[1]), "--yes")...)
+	r.phononctl(c, slices.Concat(strings.Fields(command[1]), flags, []string{"--yes"})...)
+}
+
+// followFor is follow for an aggregator. If a namesake has a mismatch too, phononctl asks for the database.
+func (r *run) followFor(a *app, refusal string) {
+	var flags []string
+	if a.refusedNamesake {
+		flags = []string{"--db", strconv.Itoa(a.db)}
+	}
+	r.follow(a.site.cluster, refusal, flags...)
 }
 
 func (r *run) backUp(c cluster) (path string) {

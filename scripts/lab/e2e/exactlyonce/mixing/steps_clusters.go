@@ -29,6 +29,7 @@ func (r *run) crash(s *site) {
 // restore goes back to a backup whose rows and record have been stored since.
 func (r *run) restore(s *site) {
 	a, client := pick(r, s.apps), pick(r, clients)
+	r.record(s, client) // the first records of a restored cluster would be possibly stored
 	r.leaveRows(a)
 	r.leaveRecord(s, client)
 	backup := r.backUp(s.cluster)
@@ -167,7 +168,7 @@ func (r *run) rebuild(s *site) {
 	r.must(s.cluster.Close())
 	s.cluster = r.newCluster(1)
 	for _, a := range s.apps {
-		r.follow(s.cluster, r.addOnce(r.rightSetup(a), a.expect(r.someEvents())).refused(otherClusters))
+		r.followFor(a, r.addOnce(r.rightSetup(a), a.expect(r.someEvents())).refused(otherClusters))
 		r.count(a)
 	}
 	client := pick(r, clients)

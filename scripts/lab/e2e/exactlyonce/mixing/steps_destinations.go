@@ -69,7 +69,7 @@ func (r *run) nameOtherTable(s *site) {
 	r.createTable(s.database, wrong.table)
 	refusal := r.counter(wrong).close().refused("is stored in the table")
 	if r.coin() {
-		r.follow(s.cluster, refusal)
+		r.followFor(a, refusal)
 		a.table = wrong.table
 	}
 	r.count(a)
@@ -91,7 +91,7 @@ func (r *run) renameTable(s *site) {
 	s.database.tables[name] = s.database.tables[a.table]
 	delete(s.database.tables, a.table)
 	a.table = name
-	r.follow(s.cluster, r.addOnce(r.rightSetup(a), a.expect(r.someEvents())).refused("the guard covers the table"))
+	r.followFor(a, r.addOnce(r.rightSetup(a), a.expect(r.someEvents())).refused("the guard covers the table"))
 	r.count(a)
 }
 
@@ -109,8 +109,10 @@ func (r *run) renameAggregator(s *site) {
 	w.do(f.readFrom(f.gone)...)
 	refusal := w.close().refused("would count twice")
 	if r.coin() {
-		r.follow(s.cluster, refusal)
 		a.db, a.name = wrong.db, wrong.name
+		r.followFor(a, refusal)
+	} else if wrong.db != a.db {
+		a.refusedNamesake = true
 	}
 	r.count(a)
 }

@@ -66,7 +66,7 @@ func (r *run) readInstead(a *app, f *file, lines []string) {
 	other := file{source: f.source, offsets: f.offsets, lines: lines}
 	refusal := r.refuseReaders(a, other.readFrom(0), "the source has started again")
 	if r.coin() {
-		r.follow(a.site.cluster, refusal)
+		r.followFor(a, refusal)
 		f.lines = a.expect(slices.Concat(lines, r.newEvents(fileLines/2)))
 	}
 	r.count(a)
@@ -104,7 +104,7 @@ func (r *run) startLate(s *site) {
 	f.lines = slices.Concat(lost, a.expect(r.someEvents()))
 	refusal := r.refuseReaders(a, f.readFrom(len(lost)), fmt.Sprint("began at position ", f.position(0)))
 	if r.coin() {
-		r.follow(s.cluster, refusal)
+		r.followFor(a, refusal)
 		f.gone = len(lost)
 	} else {
 		a.expect(lost)
