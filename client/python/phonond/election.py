@@ -70,7 +70,8 @@ class Election:
     def observe(self) -> Iterator[Optional[str]]:
         """Yields the leader's value, or None while there is none: at once, and whenever it changes.
 
-        It may skip a short leadership. It goes on through outages, and raises ClosedError once the process is closed.
+        It may skip a short leadership. It goes on through outages, and raises ClosedError within ten seconds after the
+        process is closed.
         """
         return (leader for leader, _ in groupby(self._leaders()))
 

@@ -3,14 +3,14 @@
 import copy
 import os
 from functools import partial
-from numbers import Number, Real
+from numbers import Real
 from pickle import PickleError
 from types import MethodType
 from typing import (
     Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, cast)
 
 from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
-from ._internal.records import documents, payloads, pickles, records, subtraction
+from ._internal.records import attributes, documents, payloads, pickles, records, subtraction
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.claims import Claim
@@ -370,11 +370,21 @@ class Update:
     def _ends_itself(self) -> bool:
         return type(self).end_session is not Update.end_session
 
+    def _has_checkpoints(self) -> bool:
+        """A cache method may keep the change in any attribute, so all of them must be safe to copy."""
+        return not self._ends_itself() and (not self._writes_itself() or all(
+            attributes.is_plain(value) for name, value in vars(self).items() if name not in _INTERNAL))
+
     def _writes_itself(self) -> bool:
         return self._kind().has_cache_hook
 
     def _state_names(self) -> Iterable[str]:
         return self.__getstate__()
+
+    def _local_names(self) -> Collection[str]:
+        """Returns the attributes that are known not to be in the record."""
+        kind = self._kind()
+        return () if kind.fields is None or self._writes_itself() else vars(self).keys() - _INTERNAL - kind.fields
 
     def _has_local_attributes(self) -> bool:
         """Whether execute may need attributes that are not in the record."""
@@ -435,26 +445,42 @@ class Update:
         clone.__dict__.update(self.__dict__)
         clone._delivery = clone._last_written = clone._state_when_empty = clone._remainder = None
         if deep:
-            clone.__dict__.update({name: copy.deepcopy(value) for name, value in vars(clone).items()
-                                  if isinstance(value, (dict, list, set))})
+            local = self._local_names()
+            clone.__dict__.update({name: attributes.unshared(value) if name in local else copy.deepcopy(value)
+                                   for name, value in vars(clone).items() if isinstance(value, attributes.CONTAINERS)})
         return clone
 
     def _copy(self: T) -> T:
-        """Returns a clone that shares none of the change."""
-        return self._make_clone(deep=True) if self._writes_itself() else self._clone_with(
-            self.decode(self._encoded())[1])
+        """Returns a clone that shares none of the change, nor a container to which merge may add."""
+        if self._writes_itself():
+            return self._make_clone(deep=True)
+        clone = self._make_clone()
+        clone.__dict__.update({name: attributes.unshared(vars(self)[name]) for name in self._local_names()})
+        clone.__setstate__(self.decode(self._encoded())[1])
+        return clone
 
-    def _copy_for(self: T, cached: Any) -> T:
-        """Returns a copy that belongs to the record of a cached update."""
-        own = self._copy()
+    def _copy_for(self, cached: Any) -> Any:
+        """Returns a copy that belongs to the record of a cached update, and has its class."""
+        own = self._copy() if type(self) is type(cached) else cached._converted(self._copy())
         own._id, own._fixed_resource_id = cached._id, cached.resource_id
         own._process, own._given_process, own._forced = cached._process, cached._given_process, False
         return own
 
+    def _converted(self: T, other: "Update") -> T:
+        """Returns a clone with the change of an update of a related class in place of its own."""
+        clone, state = self._copy(), other.__getstate__()
+        clone._drop_fields(payloads.field_names(self) - state.keys() - payloads.IDENTITY)
+        for name in self._local_names():
+            if isinstance(value := vars(clone)[name], attributes.CONTAINERS):
+                value.clear()
+        vars(clone).update({name: value for name, value in vars(other).items() if name not in _INTERNAL})
+        clone.__setstate__(state)
+        return clone
+
     def _plain_attributes(self) -> Dict[str, Any]:
         """Returns a copy of the attributes that may hold the change, if the class's cache method writes the record."""
         return {name: copy.deepcopy(value) for name, value in vars(self).items()
-                if (name == "doc" or name not in _INTERNAL) and isinstance(value, (dict, list, set, str, Number))}
+                if (name == "doc" or name not in _INTERNAL) and attributes.is_plain(value)}
 
     def _clone_with(self: T, state: Dict[str, Any], missing: Collection[str] = ()) -> T:
         """Returns a copy of this object with the attributes of a record.

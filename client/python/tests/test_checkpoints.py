@@ -5,7 +5,7 @@ import json
 import random
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from contextlib import suppress
 from typing import Any, List
 from unittest import mock
@@ -84,6 +84,15 @@ class CheckpointsTest(EventsCase):
         self.cache.expire_all()
         self.assertEqual(self.stored(), {"n": 2})
 
+    def test_reference_that_was_removed_is_acquired_again(self) -> None:
+        process = self.process()
+        self.checkpoint(self.event(process))
+        self.client.delete(f"phonon_{self.resource()}.nodelist")
+        for _ in range(4):
+            self.checkpoint(self.event(process))
+        self.cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 2}, {"n": 3}])
+
     def test_later_changes_win_as_in_the_cache(self) -> None:
         kind, process = self.kind(merge=lambda update, other: update.doc.update(other.doc)), self.process()
         for n in range(3):
@@ -118,6 +127,73 @@ class CheckpointsTest(EventsCase):
         self.assertRaises(phonond.EncodingError, self.cache.set, "x", cached)
         self.cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 34, "min": 5}])
+
+    def test_small_change_of_a_large_float_is_merged(self) -> None:
+        def merge(update: Any, other: Any) -> None:
+            update.doc = {"n": update.doc["n"] + other.doc["n"], "at": max(update.doc["at"], other.doc["at"])}
+        self.checkpoint(self.event(self.process(), kind=self.kind(merge=merge), doc={"n": 1, "at": 1.8e9}))
+        self.cache.get("x").doc.update(n=2, at=1.8e9 + 1)
+        self.cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 2, "at": 1.8e9 + 1}])
+
+    def test_first_class_of_a_key_executes_its_record(self) -> None:
+        class Visit(phonond.Update):
+            def merge(self, other: Any) -> None:
+                self.doc["n"] += other.doc["n"]
+
+            def execute(self) -> None:
+                stored.append((type(self), self.doc["n"], *self.state().values()))
+
+        class Purchase(Visit):
+            amount = 0
+
+            def state(self) -> Any:
+                return {"amount": self.amount}
+
+            def merge(self, other: Any) -> None:
+                super().merge(other)
+                self.amount += getattr(other, "amount", 0)
+
+        stored: List[Any] = []
+        process = self.process()
+        for kinds in (Purchase, Visit), (Visit, Purchase):
+            for kind in kinds * 2:
+                update = kind(process, collection=self.name, doc={"n": 1})
+                if isinstance(update, Purchase):
+                    update.amount = 7
+                self.checkpoint(update)
+            self.cache.expire_all()
+        self.assertEqual(stored, [(Purchase, 4, 14), (Visit, 4)])
+
+    def test_attribute_outside_the_record_gets_each_object_once(self) -> None:
+        def merge(update: Any, other: Any) -> None:
+            update.doc["n"] += other.doc["n"]
+            update.messages.extend(other.messages)
+        stored: List[Any] = []
+        kind = self.kind(merge=merge, execute=lambda update: stored.append((update.doc, update.messages)))
+        process, messages = self.process(), [threading.Lock() for _ in range(6)]  # they cannot be copied
+        updates = [self.event(process, kind=kind, doc={"n": 1}) for _ in messages]
+        for update, message in zip(updates, messages):
+            update.messages = [message]
+        self.checkpoint(*updates[:2])
+        self.checkpoint(*updates[2:4])
+        self.cache.get("x").doc["n"] += 10
+        self.checkpoint(*updates[4:])
+        self.cache.expire_all()
+        self.assertEqual(stored, [({"n": 16}, messages)])
+
+    def test_cache_method_may_keep_the_change_in_any_container(self) -> None:
+        stored: List[Any] = []
+        kind, process = self.kind(
+            cache=lambda update: update.process().client.set(update.resource_id, json.dumps(list(update.seen))),
+            merge=lambda update, other: update.seen.extend(other if isinstance(other, list) else other.seen),
+            execute=lambda update: stored.extend(update.seen), clear=lambda update: {"seen": deque()}), self.process()
+        for n in range(3):
+            update = self.event(process, kind=kind)
+            update.seen = deque([n])
+            self.checkpoint(update)
+        self.cache.expire_all()
+        self.assertEqual(sorted(stored), [0, 1, 2])
 
     def test_early_merge_sends_only_what_is_left(self) -> None:
         process = self.process()

@@ -212,7 +212,7 @@ class DocsTest(Case):
 
     def test_fixture_in_the_manual_starts_a_cluster(self) -> None:
         [block] = [block for block in code_blocks("docs/use/python.md") if "pytest" in block]
-        test = "def test_it(cluster):\n  with phonond.Process() as p, p.lock('a'):\n    assert cluster.exists('a')"
+        test = "def test_it(process):\n  with process.lock('a'):\n    assert process.client.exists('a')"
         (self.directory / "test_mine.py").write_text(block + test)
         subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=self.directory, check=True, timeout=TIMEOUT,
                        env={**os.environ, "PYTHONPATH": str(PACKAGE), "PATH": str(PHONOND.parent)})

@@ -66,6 +66,13 @@ class LockTest(Case):
         with process.lock(self.name, blocking=False):
             pass
 
+    def test_lock_that_is_lost_with_its_session_keeps_its_delay(self) -> None:
+        process = self.process()
+        lock = process.lock(self.name, delay=60)
+        lock.acquire()
+        process._session._handle_expiry(process._session.lease())  # as if the keep-alives' replies were lost
+        self.assertFalse(self.process().lock(self.name).acquire(blocking=False))
+
     def test_lost_lock_error_chains_the_exception_from_the_with_block(self):
         process = self.process()
         with self.assertRaises(phonond.LostError) as caught:

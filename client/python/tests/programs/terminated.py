@@ -4,6 +4,7 @@ import asyncio
 import ctypes
 import os
 import signal
+import socket
 import sys
 import threading
 import time
@@ -15,6 +16,7 @@ import phonond.asyncio
 collection, behaviour = sys.argv[1:]
 phonond._internal.updates.checkpoints.DELAY = 600
 phonond._internal.runtime.termination.UNWIND_TIME = 0.5
+socket.setdefaulttimeout(0.1 if behaviour.endswith("socket_timeout") else None)
 client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 cache = phonond.LruCache()
 
@@ -32,10 +34,14 @@ def fill() -> None:
         cache.set(key, Views(collection=collection, doc={"n": 1}))
 
 
-def sleeps() -> None:
-    fill()
+def wait() -> None:
     print("working")
     time.sleep(600)
+
+
+def sleeps() -> None:
+    fill()
+    wait()
 
 
 def has_threads() -> None:
@@ -54,7 +60,7 @@ def catches_everything() -> None:
 
 def is_stuck_in_c() -> None:
     fill()
-    ctypes.CDLL(None).system(f"echo working; while kill -0 {os.getpid()}; do sleep 0.1; done 2>/dev/null".encode())
+    is_stuck_in_c_without_work()
 
 
 def runs_a_loop() -> None:
@@ -70,8 +76,34 @@ def aggregates() -> None:
     views = phonond.Aggregator(collection, {"n": "sum"}, every=600,
                                store=lambda _, rows: client.incrby(collection, sum(row["n"] for row in rows)))
     views.add("page", {"n": 10})
-    print("working")
-    time.sleep(600)
+    wait()
+
+
+def has_threads_and_a_socket_timeout() -> None:
+    fill()
+    time.sleep(0.2)  # longer than the timeout
+    threading.Thread(target=wait).start()
+
+
+def forks_a_child_with_threads() -> None:
+    if (child := os.fork()) == 0:
+        return has_threads()
+    signal.signal(signal.SIGTERM, lambda *_: os.kill(child, signal.SIGTERM))
+    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM
+
+
+def is_stuck_in_c_without_work() -> None:
+    ctypes.CDLL(None).system(f"echo working; while kill -0 {os.getpid()}; do sleep 0.1; done 2>/dev/null".encode())
+
+
+def sets_while_an_aggregator_closes() -> None:
+    def store(*_: object) -> None:
+        assert default._session.closed
+        fill()
+
+    default = Views(doc={}).process()
+    phonond.Aggregator(collection, {"n": "sum"}, every=600, store=store).add("page", {"n": 1})
+    wait()
 
 
 def holds_only_a_lock() -> None:

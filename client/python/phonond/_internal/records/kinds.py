@@ -109,8 +109,8 @@ class Kind:
         if theirs not in self._neighbours:
             self._neighbours.add(theirs)
             logger.warning(
-                "%s gets updates of the types %r and %r, which are stored separately. That takes fewer writes if each "
-                "has its own collection. If they are meant to merge, give both the same phonond_type",
+                "%s gets updates of the types %r and %r, which are stored separately. Give each its own collection, or "
+                "checkpoints work for only one of them. If they are meant to merge, give both the same phonond_type",
                 resource, self.type, theirs)
 
     def accepts(self, theirs: str) -> bool:

@@ -7,16 +7,24 @@ so each guess is verified with it.
 import copy
 import math
 from contextlib import suppress
+from functools import partial
 from numbers import Number
 from typing import Any, Callable, Optional
 
 from .payloads import IDENTITY, R, State
 
+# Relative errors of floats, in the order in which they are tried. The second allows for cancellation in a sum, but
+# would also hide a second in a Unix time.
+_TOLERANCES = 1e-15, 1e-9
+
 
 def remainder(update: R, merged: State, current: State, state_of: Callable[[R], State]) -> Optional[R]:
     """Returns an update that turns the state that was merged into the current one, or None if it finds none."""
+    def clone(state: State) -> R:
+        return update._make_clone(deep=True)._clone_with(copy.deepcopy(state))
+
     def result(guess: State) -> Optional[State]:
-        before, rest = (update._clone_with(copy.deepcopy(each)) for each in (merged, guess))
+        before, rest = clone(merged), clone(guess)
         with suppress(ArithmeticError, LookupError, TypeError, ValueError):
             update._process._session.call(before.merge, rest)
             return state_of(before)
@@ -24,10 +32,12 @@ def remainder(update: R, merged: State, current: State, state_of: Callable[[R], 
 
     subtracted = {name: value if name in IDENTITY or name == "id" else _minus(value, merged.get(name))
                   for name, value in current.items()}
-    # The current value suits merges that keep the latest or the greatest one.
-    for guess in subtracted, current, _corrected(subtracted, result(subtracted), current):
-        if equal(result(guess), current, math.isclose):
-            return update._clone_with(copy.deepcopy(guess))
+    for tolerance in _TOLERANCES:
+        close = partial(math.isclose, rel_tol=tolerance)
+        # The current value suits merges that keep the latest or the greatest one.
+        for guess in subtracted, current, _corrected(subtracted, result(subtracted), current, close):
+            if equal(result(guess), current, close):
+                return clone(guess)
     return None
 
 
@@ -45,13 +55,13 @@ def _minus(new: Any, old: Any) -> Any:
     return new
 
 
-def _corrected(guess: Any, result: Any, wanted: Any) -> Any:
+def _corrected(guess: Any, result: Any, wanted: Any, same_floats: Any) -> Any:
     """Returns a guess that has the wanted value wherever its result is wrong."""
     if not (isinstance(guess, dict) and isinstance(result, dict) and isinstance(wanted, dict)):
-        return guess if equal(result, wanted, math.isclose) else wanted
+        return guess if equal(result, wanted, same_floats) else wanted
     corrected = copy.copy(guess)
     for key in guess.keys() & wanted.keys():
-        corrected[key] = _corrected(guess[key], result.get(key), wanted[key])
+        corrected[key] = _corrected(guess[key], result.get(key), wanted[key], same_floats)
     return corrected
 
 

@@ -34,6 +34,10 @@ UNWIND_TIME = 2.0
 
 STATUS = 128 + signal.SIGTERM
 
+# Unlike signal.signal, these work in any thread, and leave Python's handler as it is. None is the default action.
+_get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
+_set_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)(("PyOS_setsig", ctypes.pythonapi))
+
 
 class Termination:
     """:param has_work: whether there is anything to flush
@@ -48,6 +52,7 @@ class Termination:
         self._flush = flush
         self._on_timeout = on_timeout
         self._sockets: Optional[Tuple[socket.socket, socket.socket]] = None  # Python writes each signal to the second
+        self._inactive: Optional[int] = None  # the C function by which Python handles signals
         self._reset()
         self._possible = hasattr(os, "register_at_fork")
         if self._possible:
@@ -56,26 +61,46 @@ class Termination:
     def _reset(self) -> None:
         self.requested = False  # whether the signal has arrived
         self.exiting = False  # whether the flush at exit has begun, which the handler must not interrupt
+        self.sealed = False  # whether the last flush has begun, after which no Process may be created
+        self._installed = False
+        self._creating = threading.RLock()
         self._watching = threading.Lock()
         self._answered = Latch()
 
     def install(self) -> None:
-        """Installs the handler. It does nothing outside the main thread, or if anything else handles the signal."""
-        if self._sockets is not None or not self._possible or threading.current_thread() is not threading.main_thread():
+        """Installs the handler. It does nothing outside the main thread, or if anything else handles the signal.
+
+        The handler is inactive until watch: without the thread, a program that is blocked in C would not die.
+        """
+        if self._installed or not self._possible or threading.current_thread() is not threading.main_thread():
             return
-        if "uwsgi" in sys.modules or not _has_default(signal.SIGTERM):
-            return
-        self._sockets = _, wakeup = socket.socketpair()
-        wakeup.setblocking(False)
-        signal.signal(signal.SIGTERM, self._handle)
-        if _has_default(signal.SIGURG):
-            signal.signal(signal.SIGURG, self._answer)
-            _replace_wakeup_fd(-1, wakeup.fileno())
+        if "uwsgi" not in sys.modules and _has_default(signal.SIGTERM):
+            signal.signal(signal.SIGTERM, self._handle)
+            self._deactivate()
+        if signal.getsignal(signal.SIGTERM) == self._handle:
+            self._installed = True
+            if _has_default(signal.SIGURG):
+                signal.signal(signal.SIGURG, self._answer)
+                _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
 
     def watch(self) -> None:
-        """Starts the thread, if the handler is installed."""
-        if self._sockets is not None and self._watching.acquire(blocking=False):
+        """Starts the thread and activates the handler, if that is installed. Any thread may call it."""
+        if self._inactive is not None and self._watching.acquire(blocking=False):
+            self._socket_pair()
             start_thread("termination", self._watch)
+            if signal.getsignal(signal.SIGTERM) == self._handle and not _get_c_handler(signal.SIGTERM):
+                _set_c_handler(signal.SIGTERM, self._inactive)
+
+    def _deactivate(self) -> None:
+        self._inactive = _set_c_handler(signal.SIGTERM, None) or self._inactive
+
+    def _socket_pair(self) -> Tuple[socket.socket, socket.socket]:
+        with self._creating:
+            if self._sockets is None:
+                self._sockets = signals, wakeup = socket.socketpair()
+                signals.setblocking(True)  # whatever the program's default timeout
+                wakeup.setblocking(False)
+            return self._sockets
 
     def finish(self) -> None:
         """Dies of the signal, if that has arrived."""
@@ -145,11 +170,12 @@ class Termination:
     def _in_child(self) -> None:
         sockets, self._sockets = self._sockets, None
         self._reset()
+        if signal.getsignal(signal.SIGTERM) == self._handle:
+            self._deactivate()
         if sockets is not None:
             _replace_wakeup_fd(sockets[1].fileno(), -1)
-            for number, handler in (signal.SIGTERM, self._handle), (signal.SIGURG, self._answer):
-                if signal.getsignal(number) == handler:
-                    signal.signal(number, signal.SIG_DFL)
+            if signal.getsignal(signal.SIGURG) == self._answer:
+                signal.signal(signal.SIGURG, signal.SIG_DFL)
             for each in sockets:
                 each.close()
         self._unblock()
@@ -160,7 +186,7 @@ _forking = threading.local()
 
 def _has_default(number: int) -> bool:
     """Whether a signal has no handler, not even one that a C library has installed behind Python's back."""
-    return signal.getsignal(number) == signal.SIG_DFL and not ctypes.pythonapi.PyOS_getsig(number)
+    return signal.getsignal(number) == signal.SIG_DFL and not _get_c_handler(number)
 
 
 def _replace_wakeup_fd(expected: int, new: int) -> None:
@@ -180,6 +206,6 @@ def _ends_child(frame: Optional[FrameType]) -> bool:
 
 
 def _die() -> NoReturn:
-    ctypes.pythonapi.PyOS_setsig(signal.SIGTERM, None)  # unlike signal.signal, it works in any thread
+    _set_c_handler(signal.SIGTERM, None)
     signal.raise_signal(signal.SIGTERM)
     os._exit(STATUS)  # the first process of a container cannot die of it

@@ -10,6 +10,7 @@ import weakref
 from contextlib import suppress
 from typing import Any, Callable, Dict, List, NoReturn, Optional, Protocol, cast
 
+from ...exceptions import ClosedError
 from ..runtime import forks
 from ..runtime.termination import Termination
 from .session import Session
@@ -65,7 +66,9 @@ _c_handler: Any = None  # keeps the callback alive
 
 
 def watch(session: Session) -> None:
-    _sessions.add(session)
+    _sessions.add(session)  # first: either the last flush sees it, or it is refused
+    if termination.sealed:
+        raise ClosedError("the program is ending")
     termination.install()
     session.add_lease_thread(lambda _: termination.watch())
 
@@ -79,7 +82,7 @@ def forget_aggregator(aggregator: Aggregator) -> None:
 
 
 def watch_child() -> None:
-    """Registers the flush in a child, which has no handler of SIGTERM yet, and may skip atexit.
+    """Registers the flush in a child, whose handler of SIGTERM is inactive, and which may skip atexit.
 
     A child of multiprocessing drops all finalizers when it starts, so call this on every use.
     """
@@ -172,6 +175,10 @@ def _end(close: bool = True) -> None:
         _end_aggregators(close=False)
         if close:
             _end_aggregators(close=True)
+        if close and termination.requested:  # other threads go on, and replace a default Process that is closed
+            termination.sealed = True
+            for session in [each for each in list(_sessions) if not each.closed]:
+                _end_session(session, close)
     finally:  # also after a signal
         _log_losses()
         if close:

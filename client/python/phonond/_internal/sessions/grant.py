@@ -45,6 +45,7 @@ class Grant(Held):
         super().__init__(lease, owner, claim.keys, token)
         self._session = session
         self._kind = claim.kind
+        self.delayed = "DELAY" in claim.options
         self._until: Optional[float] = None
 
     def limit(self, ttl: float, sent: float) -> None:

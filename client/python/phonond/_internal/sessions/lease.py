@@ -56,6 +56,8 @@ class Lease:
 class Held:
     """A lock, permits or a reference that an owner holds under a lease."""
 
+    delayed = False  # whether it stays unavailable for a while if it is lost
+
     def __init__(self, lease: Lease, owner: str, keys: Tuple[str, ...], token: Optional[int] = None) -> None:
         self.lease = lease
         self.owner = owner

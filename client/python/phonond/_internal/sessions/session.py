@@ -388,6 +388,8 @@ class Session:
             return
 
         self._notify_lost(lost)
+        if any(each.delayed for each in lost):
+            return  # closing the session would count as a release, which has no delay
         try:  # release whatever the cluster still holds without waiting for the TTL
             self.client.execute("SESSION.CLOSE", lease.id)
         except (PhononError, redis.RedisError):

@@ -63,6 +63,7 @@ class Change(Part, Protocol):
     def is_expired(self) -> bool: ...
     def end_session(self) -> None: ...
     def _ends_itself(self) -> bool: ...
+    def _has_checkpoints(self) -> bool: ...
 
     # How it is merged
     def _max_age_ms(self) -> int: ...
@@ -239,7 +240,7 @@ class Delivery:
 
     def take_part(self) -> None:
         """Moves the changes into a new previous, unless the delivery or its previous is being merged."""
-        if self.outcome is not None or self.frozen or self.unmerged_previous() or self.update._ends_itself():
+        if self.outcome is not None or self.frozen or self.unmerged_previous() or not self.update._has_checkpoints():
             return
         if self.parts is not None:
             parts = self._settle(self.parts)
@@ -310,7 +311,7 @@ class Delivery:
         """Records a reply of REF.RELEASE."""
         assert self.reference is not None
         reference = self.reference
-        update = self.update if self.change._kind() is self.update._kind() else self.change
+        update = (self.whole or self).update
         merged = self.outcome is not Outcome.WITHDRAWN and (self.partly_merged or not self.empty)
         lease = reference._held.lease if reference._held else None
         # A release does not tell the type of the record.

@@ -212,9 +212,8 @@ class Batch:
         """Whether a delivery that has failed is to start a record of its own."""
         if not self._succeeds_alone(delivery, stored):
             return False
-        error = self._failures[delivery]
-        if delivery.must_join and not delivery.split and not isinstance(error, payloads.OtherTypeError):
-            self._failures[delivery] = CannotJoinError(str(error))
+        if delivery.must_join and not delivery.split:
+            self._failures[delivery] = CannotJoinError(str(self._failures[delivery]))
             return False
         return True
 
@@ -281,6 +280,8 @@ class Batch:
         if status == "merged":
             self._note_checkpoint(delivery, None if delivery.empty else command[4])
             delivery.record_release(reply[1:] or None)
+            if delivery.whole is not None and reply[1] == 0:  # no reference is left
+                delivery.whole.prepare()._missing = True
             delivery.outcome = Outcome.MERGED
             return
         if status == "noref" and _receipt_may_have_expired(before, lifetime_ms=reply[1]):
