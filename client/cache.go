@@ -135,7 +135,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 		recordType: recordTypeOf[T](o),
 		codec:      newCodec(u, o),
 		created:    time.Now(),
-		tenure:     p.currentTenure(),
+		tenure:     p.reportedTenure(false),
 		acquireNow: make(chan struct{}, 1),
 		evictNow:   make(chan struct{}, 1),
 		entries:    map[string]*cached[T]{},
@@ -217,7 +217,7 @@ func (c *Cache[T]) Set(ctx context.Context, name string, update T) error {
 			if len(failed) == 0 || next.hasAlternative && failed[0].isStuck() {
 				continue
 			}
-			err = failed[0].err
+			err = unsafeError{failed[0].err}
 			if next.blocker.name != name {
 				err = markedError{error: otherUpdateError{err}, mark: ErrBackpressure}
 			}

@@ -15,14 +15,14 @@ func (c *Cache[T]) expireLoop() {
 		now := time.Now()
 		_, failed := c.flush(c.work, c.selectEntries(func(e *cached[T]) bool {
 			due := now.Sub(e.began) >= c.o.Hard || now.Sub(e.touched) >= c.o.Soft || e.doubt.exists()
-			return due && e.flushing == nil && !now.Before(e.retryAt)
+			return due && e.busy() == nil && !now.Before(cmp.Or(e.previous, e).retryAt)
 		}))
 		c.report(failed)
 	}
 
 	left := len(c.selectParts(func(e *cached[T]) bool { return !e.changed.IsZero() && !c.closed }))
-	if why := context.Cause(c.alive); left > 0 && !errors.Is(why, errHandedOver) {
-		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, why))
+	if left > 0 {
+		c.o.OnError("", fmt.Errorf("%d updates were not merged (retrieve them with Cache.All): %w", left, context.Cause(c.alive)))
 	}
 }
 
@@ -163,7 +163,7 @@ func (c *Cache[T]) awaitRoom(ctx context.Context) error {
 		if ctx.Err() != nil {
 			err := fmt.Errorf("%w: the cache is full: %w", ErrBackpressure, context.Cause(ctx))
 			if c.lastErr != nil {
-				err = fmt.Errorf("%w; the last merge failed: %w", err, causeError{otherUpdateError{c.lastErr}})
+				err = fmt.Errorf("%w; the last merge failed: %w", err, causeError{otherUpdateError{unsafeError{c.lastErr}}})
 			}
 			return withOutcome(ErrNotApplied, err)
 		}

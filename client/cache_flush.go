@@ -30,6 +30,9 @@ type failure struct {
 func (f failure) isBlocked() bool { return errors.Is(f.err, ErrBackpressure) }
 func (f failure) isStuck() bool   { return f.isBlocked() || errors.Is(f.err, ErrRecord) }
 func (f failure) isPending() bool { return errors.Is(f.err, ErrPending) }
+func (f failure) isUnmerged() bool {
+	return isUnavailable(f.err) && !f.isPending() && !errors.Is(f.err, ErrDeadLetter)
+}
 
 type failures []failure
 
@@ -58,12 +61,24 @@ func (e *flushError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+// Unwrap omits [ErrPending] and [ErrDeadLetter] if an update is not merged, because they say that all are safe.
 func (e *flushError) Unwrap() []error {
+	unmerged := slices.ContainsFunc(e.failed, failure.isUnmerged)
 	errs := make([]error, len(e.failed))
 	for i, f := range e.failed {
-		errs[i] = f.err
+		if errs[i] = f.err; unmerged {
+			errs[i] = unsafeError{f.err}
+		}
 	}
 	return errs
+}
+
+// unsafeError hides the errors that tell the caller that its updates are safe in the cluster.
+type unsafeError struct{ error }
+
+func (e unsafeError) As(target any) bool { return errors.As(e.error, target) }
+func (e unsafeError) Is(target error) bool {
+	return target != ErrPending && target != ErrDeadLetter && errors.Is(e.error, target)
 }
 
 func (c *Cache[T]) errorOf(failed failures) error {
@@ -225,14 +240,17 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) ([]generatio
 	ended := make([][]generationID, len(batches))
 	failed := make([]failures, len(batches))
 	forEach(len(batches), flushDepth, func(i int) {
-		for _, step := range [][]*cached[T]{c.previousOf(batches[i]), batches[i]} {
-			batch, skipped := c.freeze(ctx, step)
+		merge := func(entries []*cached[T]) {
+			batch, skipped := c.freeze(ctx, entries)
 			generations, unmerged, stalled := c.mergeFrozen(ctx, batch, false)
 			if stalled != nil {
 				stop(stalled) // fail the remaining batches immediately
 			}
 			ended[i], failed[i] = append(ended[i], generations...), slices.Concat(failed[i], skipped, unmerged)
 		}
+		previous := c.previousOf(batches[i])
+		merge(previous)
+		merge(c.notBehind(previous, batches[i])) // the failure of its previous stands for an entry
 	})
 	return slices.Concat(ended...), slices.Concat(failed...)
 }
@@ -247,6 +265,15 @@ func (c *Cache[T]) previousOf(entries []*cached[T]) (previous []*cached[T]) {
 		}
 	}
 	return previous
+}
+
+// notBehind returns the entries that have none of the given ones as their previous.
+func (c *Cache[T]) notBehind(previous, entries []*cached[T]) []*cached[T] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(entries), func(e *cached[T]) bool {
+		return e.previous != nil && slices.Contains(previous, e.previous)
+	})
 }
 
 // busy returns the channel of the merge that holds an entry or its previous, or nil.
@@ -393,7 +420,7 @@ func (c *Cache[T]) newMerge(e *cached[T], isCheckpoint bool) *merge {
 		m.stored, m.storedType = last.payload, c.recordType
 	}
 	m.encode = func(stored []byte, storedType string) ([]byte, bool, error) {
-		return c.encode(e, stored, storedType, m.mustJoin)
+		return c.encode(e, stored, storedType)
 	}
 	return m
 }

@@ -90,7 +90,7 @@ type CacheOptions struct {
 	// this age, even if other processes hold references. Default [DefaultHardSession].
 	Hard time.Duration
 	// OnError is called when merging a record fails in the background, and whenever storing one fails. Both are
-	// retried, unless the error wraps [ErrDeadLetter]. The name is empty if the process is closed while updates are
+	// retried, unless the error wraps [ErrDeadLetter]. The name is empty if the cache stops while updates are
 	// cached, or if the cluster refuses a command of the background work, as for a missing permission. It may be called
 	// concurrently. Default: log a warning with [slog].
 	OnError func(name string, err error)

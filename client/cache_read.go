@@ -92,12 +92,13 @@ func yieldAll[T any](all []named[T], yield func(string, T) bool) {
 
 // All yields, in no particular order, the changes that are certainly unmerged, as one update per name.
 //
-// If the process is closed, or has lost a session since [NewCache], All hands them over, so that they can be added to
-// another cache. This one then never sends them, and rejects further updates. All first spends up to [Config.Timeout]
-// resolving merges whose reply was lost; [Cache.Unknown] yields the unresolved ones.
+// If the process is closed, All hands them over, so that they can be added to another cache. It does the same after a
+// lost session of which the program can know: by [ProcessOptions.OnLost], [Process.Context], [Process.Err] or a lost
+// lock. This cache then never sends them, and rejects further updates. All first spends up to [Config.Timeout] resolving
+// merges whose reply was lost; [Cache.Unknown] yields the unresolved ones.
 func (c *Cache[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
-		why := context.Cause(c.tenure.ctx)
+		why := c.p.knownLossSince(c.tenure)
 		if why != nil {
 			c.stopForHandOver(why)
 		}
@@ -119,12 +120,10 @@ func (c *Cache[T]) allUnmerged(handingOver bool) (all []named[T]) {
 	return all
 }
 
-var errHandedOver = errors.New("the cache has handed its updates to the caller of All")
-
 // stopForHandOver stops all merges, resolves those in doubt, and releases the references that the cache has acquired
 // again, which would keep the records from being finished.
 func (c *Cache[T]) stopForHandOver(why error) {
-	c.handOver(fmt.Errorf("%w: %w", why, errHandedOver))
+	c.handOver(fmt.Errorf("%w: the cache has handed its updates to the caller of All", why))
 	ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
 	defer cancel()
 	c.flush(ctx, c.selectParts((*cached[T]).frozen)) // ignore the errors: each entry records its own outcome

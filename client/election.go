@@ -32,7 +32,7 @@ func (e Election) Campaign(ctx context.Context, lead func(ctx context.Context, l
 			called = true
 			result = lead(ctx, l)
 			why := context.Cause(l.Context())
-			lost = errors.Is(why, ErrLost) || errors.Is(why, ErrSessionLost)
+			lost = why != nil && why != context.Canceled // which follows a release by lead itself
 			return result
 		}, LockOptions{Meta: e.value})
 

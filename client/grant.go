@@ -21,6 +21,7 @@ type grant struct {
 	keys       []string
 	owner      string
 	token      uint64
+	delayed    bool // it stays unavailable for a while if it is lost
 	ctx        context.Context
 	end        context.CancelCauseFunc
 	unregister func() // releases the owner name; see [Process.registerOwner]
@@ -47,6 +48,7 @@ type grantRequest struct {
 	kind    string
 	keys    []string
 	ttl     time.Duration // the grant's own TTL; 0 means until the session ends
+	delayed bool          // the options have a DELAY
 	options []any
 }
 
@@ -73,7 +75,7 @@ const (
 
 // acquire obtains a grant, and watches for its loss.
 func (p *Process) acquire(ctx context.Context, q grantRequest, mode waitMode) (*grant, error) {
-	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.newOwner()}
+	g := &grant{p: p, kind: q.kind, keys: q.keys, owner: p.newOwner(), delayed: q.delayed}
 	g.unregister = p.registerOwner(g.owner)
 	reply, t, sent, err := p.requestGrant(ctx, q, g.owner, mode)
 	switch {

@@ -64,6 +64,7 @@ func (p *Process) LockAll(ctx context.Context, keys []string, o LockOptions) (*L
 
 func (p *Process) lock(ctx context.Context, keys []string, o LockOptions, mode waitMode) (*Lock, error) {
 	q := grantRequest{command: "LOCK.ACQUIRE", kind: "LOCK", keys: slices.Clone(keys), ttl: o.TTL, options: o.args()}
+	q.delayed = o.Delay > 0
 	if len(keys) != 1 {
 		q.command = "LOCK.MULTI"
 	}

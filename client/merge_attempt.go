@@ -40,8 +40,11 @@ func (c *Client) encodeAttempt(ctx context.Context, a *attempt) (err error) {
 		return nil
 	}
 	a.payload, a.splits, err = a.encode(a.stored, a.storedType)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case a.splits && a.mustJoin:
+		return errCannotJoin
 	}
 	a.risky, err = c.checkSize(ctx, len(a.payload))
 	tooLarge := errors.Is(err, ErrRecord) && a.stored != nil
@@ -137,6 +140,7 @@ func (m *merge) recordRelease(r result) (err error) {
 		return nil
 	}
 	if r.err != nil {
+		m.ref.suspect.Store(true)
 		return r.err
 	}
 	if m.receipt.completion, m.receipt.endedGeneration, err = parseRelease(m.ref.resource, r.value); err == nil {
@@ -161,6 +165,9 @@ func (p *Process) recordReply(a attempt, reply any, sent time.Time) error {
 		}
 		m.state = mergeApplied
 		m.stored, m.storedType = a.payload, m.recordType
+		if last && m.holder != nil {
+			m.holder.suspect.Store(true)
+		}
 		m.receipt = mergeReceipt{completion: completion, endedGeneration: last}
 		return nil
 	case len(list) >= 3 && list[0] == "changed":

@@ -82,6 +82,7 @@ type Process struct {
 	held          map[*grant]struct{}
 	tenure        *tenure
 	lostTenure    *tenure               // the one that [Process.Context] reports as lost, or nil
+	knownLoss     *tenure               // the latest that was lost and watched, or nil
 	owners        map[string]ownerState // the owner names in use
 	unreleased    int                   // owners in the state lostByProgram
 	unclosed      int                   // replaced sessions that the cluster may still have
@@ -151,14 +152,7 @@ func (p *Process) Name() string { return p.o.Name }
 //
 // So that no loss goes unnoticed, it returns a new context only once the process has a new session, and the program has
 // released each lock, permit and reference that it has lost.
-func (p *Process) Context() context.Context {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.unreleased == 0 && p.isConfirmed() {
-		p.lostTenure = nil
-	}
-	return cmp.Or(p.lostTenure, p.tenure).ctx
-}
+func (p *Process) Context() context.Context { return p.reportedTenure(true).ctx }
 
 // Err returns why [Process.Context] is cancelled, or nil if it is not.
 func (p *Process) Err() error { return context.Cause(p.Context()) }

@@ -146,14 +146,12 @@ func (c *codec[T]) clone(record T) (T, error) {
 
 // encode implements merge.encode for an entry: it merges the entry's update into the stored record, and encodes the
 // result. If split is true, the payload is the update alone.
-func (c *Cache[T]) encode(
-	e *cached[T], stored []byte, storedType string, mustJoin bool,
-) (payload []byte, split bool, err error) {
+func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (payload []byte, split bool, err error) {
 	record := e.record
 	switch {
 	case stored == nil:
 	case !c.shares(storedType) && c.sharesPrefix():
-		split = true // also with mustJoin, because the update could never join that record
+		split = true
 	case !c.shares(storedType):
 		err = fmt.Errorf("its type is %q, not %q: use another Prefix, or the same Type", storedType, c.recordType)
 	default:
@@ -167,9 +165,6 @@ func (c *Cache[T]) encode(
 		} else if !c.isForeign(storedType) || errors.Is(err, ErrUnknownField) {
 			// The stored record is corrupt, or has a field that this program would drop. It is left as it is, and the
 			// update starts a new record. An undecodable record of another type remains an error.
-			if mustJoin {
-				return nil, false, errCannotJoin
-			}
 			split = true
 			err = nil
 		}

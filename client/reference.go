@@ -25,6 +25,7 @@ type Reference struct {
 	generation uint64
 	unregister func()                 // releases the owner name; see [Process.registerOwner]
 	tenure     atomic.Pointer[tenure] // in which it was last acquired; nil until generation is set
+	suspect    atomic.Bool            // the cluster may have removed it since, so a cache must acquire it again
 	released   atomic.Bool
 }
 
@@ -70,13 +71,14 @@ func (r *Reference) acquired(reply []int64, t *tenure) error {
 	}
 	r.generation = uint64(reply[1])
 	r.tenure.Store(t)
+	r.suspect.Store(false)
 	return nil
 }
 
-// isHeld reports whether the reference has been acquired, and was not lost with its session.
+// isHeld reports whether the reference has been acquired, and is not known to be lost.
 func (r *Reference) isHeld() bool {
 	t := r.tenure.Load()
-	return t != nil && t.ctx.Err() == nil
+	return t != nil && t.ctx.Err() == nil && !r.suspect.Load()
 }
 
 // The cluster keeps auxiliary keys for a resource R, such as R.lock, and places them in R's group by their suffix. If a

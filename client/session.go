@@ -22,6 +22,8 @@ type session struct {
 	endLease context.CancelFunc
 	// over is set once the session has ended, or its grants were reported lost. Late heartbeat replies are then ignored.
 	over bool
+	// mustExpire is set if it was lost with a lock that has a delay. Closing it would count as a release, which has none.
+	mustExpire bool
 }
 
 func (p *Process) current() session {
@@ -73,12 +75,15 @@ func (p *Process) reopenSession(conn *dedicatedConn, limit time.Duration) error 
 	if err != nil {
 		return err
 	}
-	old := p.ID()
+	old := p.current()
 	p.countUnclosed(1)
 	p.begin(id, sent)
+	if old.mustExpire {
+		return nil
+	}
 	// Close the old session: it may still exist and hold grants that this process no longer tracks.
 	p.start(func() {
-		if _, err := p.c.doRetrying(p.ctx, "SESSION.CLOSE", old); err == nil {
+		if _, err := p.c.doRetrying(p.ctx, "SESSION.CLOSE", old.id); err == nil {
 			p.countUnclosed(-1)
 		}
 	})

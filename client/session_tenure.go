@@ -1,6 +1,9 @@
 package client
 
-import "context"
+import (
+	"cmp"
+	"context"
+)
 
 // tenure is the time until a process next loses what it holds. It spans the sessions that end while it holds nothing.
 type tenure struct {
@@ -9,11 +12,17 @@ type tenure struct {
 	// program is like ctx, but ignores a loss of nothing but the references of caches. The next tenure then inherits it.
 	program    context.Context
 	endProgram context.CancelCauseFunc
+
+	number  int  // counts the tenures of the process
+	watched bool // the program learns of the loss
 }
 
 // newTenure returns the successor of the current tenure, if any. p.mu must be held once the process runs.
 func (p *Process) newTenure() *tenure {
 	t := new(tenure)
+	if p.tenure != nil {
+		t.number = p.tenure.number + 1
+	}
 	t.ctx, t.end = context.WithCancelCause(p.ctx)
 	if p.tenure != nil && p.tenure.program.Err() == nil {
 		t.program, t.endProgram = p.tenure.program, p.tenure.endProgram
@@ -27,6 +36,32 @@ func (p *Process) currentTenure() *tenure {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.tenure
+}
+
+// reportedTenure returns the tenure that [Process.Context] stands for. If watch is set, the program learns of its loss.
+func (p *Process) reportedTenure(watch bool) *tenure {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.unreleased == 0 && p.isConfirmed() {
+		p.lostTenure = nil
+	}
+	t := cmp.Or(p.lostTenure, p.tenure)
+	t.watched = t.watched || watch
+	if t.watched && t == p.lostTenure {
+		p.knownLoss = t
+	}
+	return t
+}
+
+// knownLossSince returns why the process has ended, or has lost a tenure from t on in a way that the program can know
+// of. Otherwise it returns nil.
+func (p *Process) knownLossSince(t *tenure) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.knownLoss != nil && p.knownLoss.number >= t.number {
+		return context.Cause(p.knownLoss.ctx)
+	}
+	return p.ended()
 }
 
 // ownerState says what is held under an owner name.
@@ -93,9 +128,15 @@ func (p *Process) loseHoldings(why error) {
 			p.tenure.endProgram(why)
 		}
 	}
+	for g := range p.held {
+		p.session.mustExpire = p.session.mustExpire || g.delayed
+	}
 	clear(p.held)
 	p.session.over = true
 	p.lostTenure = p.tenure
+	if p.tenure.watched || p.o.OnLost != nil || p.tenure.program.Err() != nil {
+		p.knownLoss = p.tenure
+	}
 	p.tenure = p.newTenure()
 
 	signal(p.renewNow)

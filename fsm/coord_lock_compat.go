@@ -4,11 +4,11 @@ import (
 	"strconv"
 
 	"phonond/fsm/errtext"
-	"phonond/redisproto/feature"
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 

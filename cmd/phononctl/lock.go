@@ -74,7 +74,7 @@ type lockFlags struct {
 func newLockFlags(fs *pflag.FlagSet) *lockFlags {
 	f := &lockFlags{given: fs.Changed}
 	fs.BoolVar(&f.shared, "shared", false, "share the lock with other holders that use --shared")
-	fs.IntVar(&f.limit, "limit", 0, "use a semaphore with `NUMBER` permits; all holders must pass the same number")
+	fs.IntVar(&f.limit, "limit", 0, "use a semaphore, and run only while it has fewer than `NUMBER` other holders")
 	fs.BoolVar(&f.try, "try", false, "do not wait for the lock")
 	timeVar(fs, &f.ttl, "ttl", 15*time.Second,
 		"session TTL, from 1s to 24h: the lock is released this long after this machine dies")

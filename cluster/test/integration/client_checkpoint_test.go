@@ -171,6 +171,69 @@ func TestCacheSurvivesOutagesAtAnyMoment(t *testing.T) {
 	}, oneNode)
 }
 
+func TestErrorsInAnOutageDoNotCallUnmergedUpdatesSafe(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(nil)
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{Size: 2}))
+		defer w.cl.Close()
+		w.set("idle", "1")
+		w.set("busy", "2")
+		time.Sleep(safeWithin)
+		w.net.down.Store(true)
+		w.set("busy", "3")
+		for _, err := range []error{w.Set(t.Context(), "new", record{"4"}), w.ExpireAll(t.Context())} {
+			if errors.Is(err, client.ErrPending) || !errors.Is(err, client.ErrNotApplied) && !errors.Is(err, client.ErrUnknownOutcome) {
+				t.Errorf("got %v, want an error that does not match ErrPending", err)
+			}
+		}
+
+		// A program that has not watched for the loss can list its updates, and go on.
+		w.net.down.Store(false)
+		for range w.All() {
+		}
+		w.set("busy", "4")
+		w.flush()
+		c.Wait("all events to be stored", func() bool { return d.events(t) == 4 })
+	}, oneNode)
+}
+
+func TestCheckpointsAcquireARemovedReferenceAgain(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(nil)
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
+		defer w.cl.Close()
+		for i := range 30 {
+			if w.set("a", fmt.Sprint(i)); i == 5 {
+				w.do("DEL", "phonon_phonon_a.nodelist")
+			}
+			time.Sleep(time.Second)
+		}
+		if w.flush(); d.events(t) != 30 || d.writes() > 2 {
+			t.Errorf("%d events in %d writes, want 30 in at most 2", d.events(t), d.writes())
+		}
+	}, oneNode)
+}
+
+func TestLockThatIsLostWithItsSessionKeepsItsDelay(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		cl, p := c.openProcess(client.ProcessOptions{TTL: 3 * time.Second})
+		defer cl.Close()
+		l, err := p.Lock(t.Context(), "a", client.LockOptions{Delay: time.Minute})
+		mustSucceed(t, err)
+		node := c.Names()[0]
+		c.Crash(node)
+		<-l.Context().Done()
+		lost := time.Now()
+		c.Start(node) // which restarts the TTL of the old session
+		if _, err := p.Lock(t.Context(), "a", client.LockOptions{}); err != nil || time.Since(lost) < time.Minute {
+			t.Errorf("Lock = %v only %v after the loss", err, time.Since(lost))
+		}
+	}, oneNode)
+}
+
 func TestProcessOutlivesItsSession(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {

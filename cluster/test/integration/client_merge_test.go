@@ -228,11 +228,12 @@ func TestCacheReportsFlushOutcomeAfterLostReplyAndOutage(t *testing.T) {
 			time.Sleep(tt.outage)
 			w.net.down.Store(false)
 			c.Wait("the client to reconnect", func() bool { return w.cl.Redis().Set(context.Background(), "k", 1, 0).Err() == nil })
+			w.do("DEL", "k")
+			c.Wait("the cache to repeat the merge", func() bool { return w.Len() == 0 })
+			w.waitEmpty(c)
 			if all, unknown := len(maps.Collect(w.All())), len(maps.Collect(w.Unknown())); all != 0 || unknown != tt.unknown {
 				t.Errorf("%+v: after the outage, %d updates are unmerged and %d have an unknown outcome", tt, all, unknown)
 			}
-			w.do("DEL", "k")
-			w.waitEmpty(c)
 			if n := (&database{store: s}).events(t); n != 1 {
 				t.Errorf("%+v: %d events are stored, want 1", tt, n)
 			}

@@ -240,14 +240,14 @@ func TestSnippetsThatChangeTheTopology(t *testing.T) {
 	m.expect("cat phonond-cluster/nodes/use1-b/phonond.yaml", `advertise: "?203.0.113.2:7000`)
 }
 
-// countWithIoredis takes one lock from three tasks on one connection, until the file "stop" exists.
+// countWithIoredis takes one lock from 50 tasks on one connection, until the file "stop" exists.
 const countWithIoredis = `
 import { existsSync, appendFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { redis, withLock } from "./locks.mjs";
 
 let holders = 0, last = 0;
-await Promise.all([1, 2, 3].map(async () => {
+await Promise.all(Array.from({ length: 50 }, async () => {
   while (!existsSync("stop")) await withLock("counter", async (token) => {
     if (++holders > 1 || token <= last) throw new Error("two holders");
     last = token;
