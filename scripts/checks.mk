@@ -21,13 +21,14 @@ test-processes: tools image-tools updates-tools snippets-tools linked ## Runs th
 # Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
-RACE_SHORT = ./cluster/internal/mirrortoredis ./client/... ./redisproto/... ./cluster/internal/control/membership
+RACE_SHORT = ./client/... ./redisproto/... ./cluster/internal/control/membership
 RACE_SHORT_IN_BUBBLES = ./cluster/internal/group/... ./cluster/internal/route ./cluster/internal/route/sessionlease ./cluster/internal/peer/... \
 	./cluster/internal/node ./cluster/internal/commands/pubsub ./cluster/internal/control/replicamanager ./cluster/shared/bulk
-RACE = $(RACE_SHORT) ./fsm/...
+RACE = $(RACE_SHORT) ./cluster/internal/mirrortoredis ./fsm/...
 RACE_IN_BUBBLES = ./cluster/test/integration ./cluster/internal/commands/admin ./cluster/internal/commands/backup \
 	./cluster/internal/control/migration ./cluster/test/simnet/... ./cluster/test/simdisk $(RACE_SHORT_IN_BUBBLES)
-# These tests take half of the time of the group and its components, so only "make check" runs them under the race detector.
+# These packages and tests take most of the time, so only "make check" runs them under the race detector.
+RACE_SKIPPED_PACKAGES = %/raftshim %/reads %/gossip
 RACE_SKIPPED_TESTS = \
 	BlockedPopsWriteNoLogEntries \
 	ClusterClockNeverOutrunsRealTime \
@@ -43,7 +44,8 @@ RACE_SKIPPED = ^Test($(subst $() ,|,$(RACE_SKIPPED_TESTS)))$$
 .PHONY: race
 race: ## Runs the shorter concurrent tests under the race detector.
 	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) $(RACE_SHORT)
-	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' $(RACE_SHORT_IN_BUBBLES)
+	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' \
+		$(filter-out $(RACE_SKIPPED_PACKAGES),$(shell $(GO) list $(RACE_SHORT_IN_BUBBLES)))
 
 .PHONY: check
 check: lint ## Runs lint, then all concurrent tests under the race detector.
