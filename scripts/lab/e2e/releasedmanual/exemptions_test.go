@@ -18,7 +18,12 @@ type exemption struct {
 	old, new  string
 }
 
-var exemptions = []exemption{}
+var exemptions = []exemption{{
+	changelog: "`phonond dev` prints its URL, and `--port 0` picks free ports.",
+	file:      "docs/start/tutorial.md",
+	old:       "\nready\n",
+	new:       "\nurl      redis://127.0.0.1:6379,127.0.0.1:6380,127.0.0.1:6381,127.0.0.1:6382\nready\n",
+}}
 
 // minQuoteWords keeps a quote from matching the changelog by chance.
 const minQuoteWords = 5
