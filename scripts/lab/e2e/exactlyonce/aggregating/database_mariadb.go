@@ -73,9 +73,11 @@ func (m mariaDB) copy(ctx context.Context, from, to string) error {
 		CREATE TABLE %[2]s.phonond_aggregators LIKE %[1]s.phonond_aggregators`, from, to)), m.restore(ctx, to, from))
 }
 
-// restore locks both guards first, as the workers do, which keeps them out until it commits.
+// restore locks the guards of both databases first, as the workers do, which keeps them out until it commits. It takes
+// no gap locks, for which a worker that holds a guard would wait to write its binding.
 func (m mariaDB) restore(ctx context.Context, name, from string) error {
-	return m.exec(ctx, name, fmt.Sprintf(`BEGIN;
+	return m.exec(ctx, name, fmt.Sprintf(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN;
+		UPDATE %[1]s.phonond_aggregators SET generation = generation WHERE db >= 0;
 		UPDATE phonond_aggregators SET generation = 0 WHERE db >= 0;
 		REPLACE INTO phonond_aggregators SELECT * FROM %[1]s.phonond_aggregators;
 		DELETE FROM totals;
