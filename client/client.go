@@ -155,7 +155,7 @@ func New(cfg Config) (*Client, error) {
 // connect creates the pool.
 func (c *Client) connect(options redis.Options) {
 	c.options = options // go-redis modifies its copy
-	if options.Username != "" && options.Password == "" {
+	if options.Username != "" && options.Username != "default" && options.Password == "" {
 		options.Password = anyPassword
 	}
 	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}

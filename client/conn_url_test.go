@@ -17,7 +17,7 @@ func connectionOf(cfg Config) (urlcases.Result, error) {
 		return urlcases.Result{}, err
 	}
 	defer c.Close()
-	o := c.Redis().Options()
+	o := c.options
 	return urlcases.Result{Addrs: c.dialer.addrs, User: o.Username, Password: o.Password, DB: o.DB, TLS: c.dialer.tls}, nil
 }
 
