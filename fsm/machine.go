@@ -29,6 +29,8 @@ type Config struct {
 	Table Table     // the commands that the group supports
 	// OnPanic is called after a command has panicked. Its changes were dropped.
 	OnPanic func(command string, panicked any)
+	// MakeRoom is called before a command allocates a large block. It may wait for a garbage collection.
+	MakeRoom func(bytes int64)
 	// Events returns the classes of keyspace events that have subscribers. It is called once per entry.
 	Events func() EventClass
 	// Changed is called on commit for each key that was stored or deleted. by is the [command.Call.TrackingID] of

@@ -85,7 +85,13 @@ func (v *view) charge(bytes int64) {
 	if m := v.meter; m != nil && !(m.add(bytes) && m.reading.spend(bytes)) {
 		panic(overLimit{})
 	}
+	if bytes >= largeBlock && v.untracked.cfg.MakeRoom != nil {
+		v.untracked.cfg.MakeRoom(bytes)
+	}
 }
+
+// largeBlock is the least allocation for which [Config.MakeRoom] is called.
+const largeBlock = 1 << 20
 
 // newElems is [datatype.NewElems].
 func (v *view) newElems(n int) []resp.Value { return datatype.NewElems(typeView{v}, n) }

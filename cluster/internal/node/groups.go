@@ -159,6 +159,7 @@ func (o *groupOpener) setMachine(conf *fsm.Config, name string, seed [2]uint64) 
 	conf.OpenBackup = o.backup.OpenReader
 	conf.ParsePlan = migration.ParsePlan
 	conf.Tag = route.Tag
+	conf.MakeRoom = o.memory.MakeRoom
 	conf.OnPanic = func(command string, p any) {
 		o.log.Error("a command panicked, which is a defect; it changed nothing",
 			"group", name, "command", command, "panic", p)

@@ -20,6 +20,9 @@ const (
 	garbageFraction  = 8
 )
 
+// A block is large if it takes 1/largeBlockFraction of GOMEMLIMIT.
+const largeBlockFraction = 128
+
 // minWatchBudget is the size of a generation of watched keys on a node without free memory. It holds about 10,000 short
 // keys, so open transactions do not abort.
 const minWatchBudget = 1 << 20
@@ -158,6 +161,20 @@ func (m *Memory) transient(live int64) int64 {
 // Crowded reports whether the heap would exceed GOMEMLIMIT if it grew by the given bytes, while max_memory is set.
 func (m *Memory) Crowded(bytes int64) bool {
 	return m.Limit.Load() != 0 && redisproto.ReadMemory().Heap+bytes > debug.SetMemoryLimit(-1)
+}
+
+// MakeRoom waits for a collection if a block would take the heap beyond GOMEMLIMIT. That limit is soft: a few large
+// blocks are allocated faster than a concurrent collection frees the garbage.
+//
+// It ignores blocks that are small for the limit, because the caller would wait long for a large heap.
+func (m *Memory) MakeRoom(bytes int64) {
+	limit := debug.SetMemoryLimit(-1)
+	if bytes < limit/largeBlockFraction || !m.Crowded(bytes) {
+		return
+	}
+	if used := redisproto.ReadMemory(); used.Heap-used.Live > limit/largeBlockFraction { // else one has just run
+		m.Collect()
+	}
 }
 
 // Collect forces a garbage collection and invalidates the cached measurement.

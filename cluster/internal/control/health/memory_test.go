@@ -45,6 +45,24 @@ func TestMemoryLimitIgnoresGarbage(t *testing.T) {
 	}
 }
 
+func TestLargeBlockWaitsForACollectionNearTheHeapLimit(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	const size = 64 << 20
+	m := NewMemory(1, nil)
+	runtime.GC()
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(m.Used().Heap + 4*size))
+	held = make([]byte, size)
+	held = nil
+	garbage := m.Used().Heap
+
+	if m.MakeRoom(size); m.Used().Heap < garbage {
+		t.Error("a block that fits has caused a collection")
+	}
+	if m.MakeRoom(4 * size); m.Used().Heap > garbage-size/2 {
+		t.Error("the garbage is still there")
+	}
+}
+
 func TestRepliesNeitherFillNorEmptyTheMemory(t *testing.T) {
 	const size = 32 << 20
 	defer func() { held = nil }()
