@@ -260,8 +260,10 @@ class LruCache:
     def _acquire(self, entry: Delivery) -> None:
         """Acquires the reference of a new entry, or removes the entry and raises."""
         try:
+            began = now()
             with suppress(BackPressureError):  # its changes can accumulate in the cache meanwhile
                 merging.acquire(entry.outbox.session, [entry])
+            self._checkpoints.waited += now() - began
         except Exception:
             entry.withdraw()
             self._remove(entry)

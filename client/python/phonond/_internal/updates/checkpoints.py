@@ -25,7 +25,7 @@ WINDOW = 0.25
 # The share of the CPU time that checkpoints may take from a program that is busy.
 SHARE = 0.12
 
-# A program is busy while it uses more than this share of a CPU, as sampled for SAMPLE_TIME seconds.
+# A program is busy while it computes, or waits for references, for more than this share of SAMPLE_TIME seconds.
 BUSY, SAMPLE_TIME = 0.4, 0.05
 
 # These errors are no failures of the update, whose flush can still succeed.
@@ -34,6 +34,7 @@ _UNREPORTED = (*TRANSIENT, ClosedError, NotAcquiredError, merging.CannotJoinErro
 
 class Checkpoints:
     def __init__(self) -> None:
+        self.waited = 0.0  # roughly how many seconds set has spent acquiring references
         self._queue: Deque[Tuple[float, Delivery]] = deque()  # each entry with the time at which it is due
         self._thread = Background("checkpoints", self._work)
 
@@ -59,8 +60,25 @@ class Checkpoints:
                     self.schedule(each)
         outbox.report({each: error for each, error in failures.items() if not isinstance(error, _UNREPORTED)})
 
-        _give_way((time.thread_time() - began) * (1 / SHARE - 1))
+        self._give_way((time.thread_time() - began) * (1 / SHARE - 1))
         return self._queue[0][0] - now() if self._queue else None
+
+    def _give_way(self, seconds: float) -> None:
+        """Pauses for up to that long, while the program's other threads are busy.
+
+        It pauses twice as long for a program that waits for references, because that also waits while the cluster
+        merges a checkpoint.
+        """
+        while seconds > 0:
+            began, used, waited = now(), time.process_time(), self.waited
+            time.sleep(min(seconds, SAMPLE_TIME))
+            took = now() - began
+            if self.waited - waited > BUSY * took:
+                seconds -= took / 2
+            elif time.process_time() - used > BUSY * took:
+                seconds -= took
+            else:
+                return
 
     def _due(self) -> List[Delivery]:
         """Takes a pipeline of entries from the queue."""
@@ -86,13 +104,3 @@ def _next_part(entry: Delivery, failures: Failures) -> Optional[Delivery]:
     entry.mutex.drop(claim)
     previous = entry.unmerged_previous()
     return previous if previous is not None and previous.retry_at <= now() else None
-
-
-def _give_way(seconds: float) -> None:
-    """Pauses for up to that long, while the program's other threads are busy."""
-    end = now() + seconds
-    while (left := end - now()) > 0:
-        began, used = now(), time.process_time()
-        time.sleep(min(left, SAMPLE_TIME))
-        if time.process_time() - used < BUSY * (now() - began):
-            return
