@@ -216,6 +216,7 @@ class MergeTest(EventsCase):
         self.assertEqual(set(flushed), {0})
 
     def test_flush_is_pipelined(self) -> None:
+        self.enterContext(mock.patch("phonond._internal.updates.checkpoints.DELAY", 600))  # they would count too
         for kind, count in (Events, 3000), (PickledEvents, 1000):
             self.rename()
             first, second = phonond.LruCache(), phonond.LruCache()
