@@ -555,9 +555,11 @@ class Update:
 
     def _select_older(self, kind: str) -> Optional[Handler]:
         """Returns the handler for another generation of the same resource."""
-        if self._kind().accepts(kind):
+        classes = self._process._outbox.classes
+        # Only the payload of an untyped record tells which of the classes that share its name it belongs to.
+        if self._kind().accepts(kind) and (kind or not classes.is_shared(self.resource_id)):
             return Handler(self._kind().policy, partial(payloads.load, self, untyped=not kind))
-        return self._process._outbox.classes.select(self.resource_id, kind)
+        return classes.select(self.resource_id, kind)
 
     @classmethod
     def _load_orphaned(cls: Type[T], process: Process, done: Completion) -> Optional[payloads.Record]:

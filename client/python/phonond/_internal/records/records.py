@@ -53,6 +53,11 @@ class Classes:
         loose = {Query(prefix, None) for _, prefix in used}
         return list(exact), list(loose)
 
+    def is_shared(self, resource: str) -> bool:
+        """Whether the process uses several pickled classes for a resource."""
+        return sum(kind.cls.pickled for (_, prefix), kind in list(self._used.items())
+                   if resource.startswith(prefix)) > 1
+
     def select(self, resource: str, theirs: str) -> Optional[Handler]:
         """Returns the handler for a record of the given type, or None if it belongs to another application."""
         used = list(self._used.items())
