@@ -76,6 +76,7 @@ func TestOnlyReviewedFilesBypassTheReadSet(t *testing.T) {
 		"machine_store_rankings_letters.go", // reads an index of a key that is recorded
 		"machine_allowance.go",              // only rolls a call back
 		"machine_readset_compat.go",         // reads the feature level
+		"machine_charge.go",                 // calls Config.MakeRoom
 	}
 	files, _ := filepath.Glob("*.go")
 	var found []string
