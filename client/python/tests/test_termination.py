@@ -29,4 +29,5 @@ class TerminationTest(Case):
 
     def test_signal_for_the_programs_handler_or_its_child_does_not_end_it(self) -> None:
         self.assertEqual(self.terminate("handles_the_first_signal"), (0, 10))
+        self.assertEqual(self.terminate("misses_a_signal"), (0, 10))
         self.assertEqual(self.terminate("terminates_a_child"), (0, 20))

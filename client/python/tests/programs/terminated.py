@@ -123,8 +123,16 @@ def handles_the_first_signal() -> None:
     stopped = threading.Event()
     previous = signal.signal(signal.SIGTERM, stop)
     print("working")
-    stopped.wait()
+    while not stopped.wait(0.1):  # a signal that arrives just before a wait does not interrupt it
+        pass
     time.sleep(1.5)  # longer than the package would let the program live
+
+
+def misses_a_signal() -> None:
+    """Behaves as if the package's first signal arrived just before a blocking call."""
+    kill = os.kill
+    os.kill = lambda *_: setattr(os, "kill", kill)
+    handles_the_first_signal()
 
 
 def terminates_a_child() -> None:

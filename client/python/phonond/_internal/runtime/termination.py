@@ -32,6 +32,10 @@ CHILD_DEADLINE = 10.0
 # How many seconds the main thread has to reach its exit.
 UNWIND_TIME = 2.0
 
+# How often the main thread is interrupted in that time. Python leaves a signal pending if it arrives just before a
+# blocking call, and such a call is what lets another thread run and send one.
+QUESTIONS = 10
+
 STATUS = 128 + signal.SIGTERM
 
 # Unlike signal.signal, these work in any thread, and leave Python's handler as it is. None is the default action.
@@ -147,10 +151,13 @@ class Termination:
         handlers = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGURG)
         if not self.requested and handlers == (self._handle, self._answer):
             self._answered = Latch()
-            os.kill(os.getpid(), signal.SIGURG)
-            if not self._answered.wait(UNWIND_TIME):
+            if not any(self._ask() for _ in range(QUESTIONS)):
                 self.requested = True
         return self.requested
+
+    def _ask(self) -> bool:
+        os.kill(os.getpid(), signal.SIGURG)
+        return self._answered.wait(UNWIND_TIME / QUESTIONS)
 
     def _flush_later(self) -> None:
         if self._has_work():
