@@ -78,16 +78,22 @@ func (r *report) phononPython() string { return filepath.Join(r.programs, "../..
 // usePhononPython runs the tests of the package, and checks its types and style.
 //
 // The exhaustive tests do not depend on the topology, so they run beside the others, on a cluster of their own. They
-// are niced, because the other suites have time limits.
+// are niced, because the other suites have time limits. The other tests mostly sleep, so with -short two workers share
+// them, each with its own cluster.
 func usePhononPython(ctx context.Context, r *report) error {
 	exhaustive := make(chan error, 1)
-	go func() { exhaustive <- r.pytest(ctx, "exhaustive", nil, "nice", "/usr/bin/python3") }()
-	return errors.Join(r.pytest(ctx, "not exhaustive", r.nodes, "/usr/bin/python3"), <-exhaustive)
+	go func() { exhaustive <- r.pytest(ctx, "exhaustive", nil, "nice", "/usr/bin/python3", "-m", "pytest") }()
+	nodes, workers := r.nodes, "0"
+	if r.short {
+		nodes, workers = nil, "2"
+	}
+	err := r.pytest(ctx, "not exhaustive", nodes, "/usr/bin/python3", "-m", "pytest", "-n", workers)
+	return errors.Join(err, <-exhaustive)
 }
 
 // pytest runs the package's tests that match a marker expression. Without nodes, they start a cluster.
-func (r *report) pytest(ctx context.Context, markers string, nodes []string, python ...string) error {
-	cmd := exec.CommandContext(ctx, python[0], append(python[1:], "-m", "pytest", "-v", "-m", markers)...)
+func (r *report) pytest(ctx context.Context, markers string, nodes []string, command ...string) error {
+	cmd := exec.CommandContext(ctx, command[0], append(command[1:], "-v", "-m", markers)...)
 	cmd.Dir = r.phononPython()
 	cmd.Env = append(os.Environ(), "PHONOND_NODES="+strings.Join(nodes, " "))
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // the last test that pytest names hangs
