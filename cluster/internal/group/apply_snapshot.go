@@ -98,8 +98,11 @@ func (a *applier) failUnloaded(err error) {
 	})
 }
 
-// errSuperseded is returned for a snapshot that was being written when its state was unloaded.
-var errSuperseded = errors.New("a snapshot from the leader supersedes it")
+// These end a snapshot that is being written, because it keeps the old state in memory.
+var (
+	errSuperseded = errors.New("a snapshot from the leader supersedes it")
+	errExhausted  = errors.New("it keeps too much in memory that has since been deleted or overwritten")
+)
 
 // snapshot is a snapshot that is being written.
 type snapshot struct {
@@ -108,14 +111,15 @@ type snapshot struct {
 	stall   time.Duration
 }
 
-// Persist writes the snapshot while entries are applied. If the group stops or unloads its state meanwhile, Persist
-// returns an error.
+// Persist writes the snapshot while entries are applied. If the group stops, unloads its state or runs out of memory
+// meanwhile, Persist returns an error.
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	start := time.Now()
 	st := &s.applier.stats
 	st.writingSnapshot.Store(true)
 	defer st.writingSnapshot.Store(false)
-	n, err := s.s.WriteTo(untilStopped{Writer: whileLoaded{sink, s.applier.state}, stopped: s.applier.stopped})
+	w := whileRoom{Writer: sink, state: s.applier.state, exhausted: s.applier.cfg.WatchGrowth()}
+	n, err := s.s.WriteTo(untilStopped{Writer: w, stopped: s.applier.stopped})
 	if err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
@@ -157,16 +161,19 @@ func (u untilStopped) Read(b []byte) (int, error) {
 	return u.Reader.Read(b)
 }
 
-// whileLoaded wraps a snapshot's writer. It fails once the state is unloaded, because the snapshot keeps the old state
-// in memory.
-type whileLoaded struct {
+// whileRoom wraps a snapshot's writer. It fails once the node needs the memory that the snapshot keeps alive.
+type whileRoom struct {
 	io.Writer
-	state *applied.State
+	state     *applied.State
+	exhausted func() bool
 }
 
-func (w whileLoaded) Write(b []byte) (int, error) {
-	if w.state.Unloaded() {
+func (w whileRoom) Write(b []byte) (int, error) {
+	switch {
+	case w.state.Unloaded():
 		return 0, errSuperseded
+	case w.exhausted():
+		return 0, errExhausted
 	}
 	return w.Writer.Write(b)
 }

@@ -79,6 +79,9 @@ type Config struct {
 	// SpareBytes returns the size of the largest state that the replica can keep beside a snapshot that it installs. It
 	// frees a larger one first. If it is nil, there is always room for both.
 	SpareBytes func() int64
+	// WatchGrowth is called when a snapshot begins. Its result reports whether the node is running out of memory, which
+	// ends the snapshot: that keeps alive all that is deleted or overwritten meanwhile. If it is nil, memory is unlimited.
+	WatchGrowth func() (exhausted func() bool)
 
 	// FeatureLevel returns the cluster's feature level, which the leader logs with [fsm.SetLevel]. A leader serves only
 	// once its log has reached feature.Lowest. It is nil for the system group, whose log has no level and no tokens.
@@ -100,6 +103,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Capacity, groupapi.Capacity{})
 	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)
 	setDefault(&c.SpareBytes, math.MaxInt64)
+	setDefault(&c.WatchGrowth, func() bool { return false })
 	setDefault(&c.Space, storage.UnlimitedSpace())
 	if c.Clocks.Uptime == nil {
 		c.Clocks.Uptime = func() time.Duration { return time.Since(started) }

@@ -154,3 +154,19 @@ func TestReplicaWithoutStateStopsIfSnapshotFails(t *testing.T) {
 		}
 	})
 }
+
+func TestSnapshotGivesWayWhenMemoryRunsOut(t *testing.T) {
+	grouptest.Run(t, func(r *grouptest.Harness) {
+		var exhausted atomic.Bool
+		r.Configure = func(c *group.Config) { c.WatchGrowth = func() func() bool { return exhausted.Load } }
+		r.OpenAll()
+		leader := r.Leader()
+		leader.Must("SET", "k", "v")
+		exhausted.Store(true)
+		if err := leader.Snapshot(); err == nil {
+			t.Error("the snapshot has kept its memory")
+		}
+		exhausted.Store(false)
+		grouptest.Must(t, leader.Snapshot())
+	}, "v")
+}

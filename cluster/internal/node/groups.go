@@ -88,6 +88,7 @@ func (o *groupOpener) OpenGroup(conf *group.Config, g *membership.Genesis) (*gro
 		conf.FeatureLevel = func() int { return o.state.Load().Features }
 		conf.SpareBytes = o.spareBytes // the system group's state is small, and the node cannot do without it
 		conf.Capacity = o.capacityFor(conf.Name)
+		conf.WatchGrowth = o.memory.WatchGrowth
 		source := o.broker.Source(conf.Name, conf.Replica)
 		conf.Feed = source
 		conf.Outbox = source.Outbox(o.shared.EventClasses)

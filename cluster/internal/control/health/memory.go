@@ -1,6 +1,7 @@
 package health
 
 import (
+	"math"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -174,6 +175,19 @@ func (m *Memory) MakeRoom(bytes int64) {
 	}
 	if used := redisproto.ReadMemory(); used.Heap-used.Live > limit/largeBlockFraction { // else one has just run
 		m.Collect()
+	}
+}
+
+// WatchGrowth returns a function that reports whether the live heap has grown since this call, to nearly GOMEMLIMIT.
+func (m *Memory) WatchGrowth() (exhausted func() bool) {
+	before := redisproto.ReadMemory().Live
+	return func() bool {
+		limit := debug.SetMemoryLimit(-1)
+		if m.Limit.Load() == 0 || limit == math.MaxInt64 {
+			return false
+		}
+		live := redisproto.ReadMemory().Live
+		return live > limit-limit/garbageFraction && live-before > limit/garbageFraction
 	}
 }
 

@@ -91,3 +91,24 @@ func TestRepliesNeitherFillNorEmptyTheMemory(t *testing.T) {
 		t.Error("Full() = false because of a reply that shares its strings with the data")
 	}
 }
+
+func TestGrowthExhaustsOnlyNearTheHeapLimit(t *testing.T) {
+	const size = 64 << 20
+	defer func() { held = nil }()
+	held = nil
+	runtime.GC()
+	m := NewMemory(size, nil)
+	base := m.Used().Live
+	exhausted := m.WatchGrowth()
+	held = make([]byte, size)
+	runtime.GC()
+
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2 * (base + size)))
+	if exhausted() {
+		t.Error("half of the heap limit counts as exhausted")
+	}
+	debug.SetMemoryLimit(base + size)
+	if !exhausted() || m.WatchGrowth()() {
+		t.Error("at the heap limit, only a watch that has seen the growth must report it")
+	}
+}
