@@ -43,8 +43,13 @@ may_restart() {
 	done
 }
 
-# evict POD deletes a pod within the disruption budget, which also counts the pods that a drain takes down.
+# evict POD deletes a pod within the disruption budget, which also counts the pods that a drain takes down. Where that
+# allows no eviction at all, it deletes the pod directly.
 evict() {
+	if [ "$restart" = delete ]; then
+		try delete pod "$1" --wait=false
+		return
+	fi
 	try create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f - <<-END
 		{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "$1"}}
 	END
@@ -53,8 +58,8 @@ evict() {
 progress=$(date +%s)
 while :; do
 	news="waiting for Kubernetes to notice the change"
-	status=$(kubectl get statefulset "$name" -o 'jsonpath={.metadata.namespace}:{.metadata.generation}:{.status.observedGeneration}:{.status.updateRevision}:{.spec.replicas}:{.status.updatedReplicas}:{.status.readyReplicas}')
-	IFS=: read -r namespace generation observed revision replicas updated ready <<-END
+	status=$(kubectl get statefulset "$name" -o 'jsonpath={.metadata.namespace}:{.metadata.generation}:{.status.observedGeneration}:{.status.updateRevision}:{.spec.replicas}:{.status.updatedReplicas}:{.status.readyReplicas}:{.metadata.annotations.phonond-restart}')
+	IFS=: read -r namespace generation observed revision replicas updated ready restart <<-END
 		$status
 	END
 	if [ "$observed" = "$generation" ]; then # otherwise the revision predates the last apply

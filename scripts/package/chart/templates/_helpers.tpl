@@ -31,6 +31,24 @@
 {{- end }}
 {{- end }}
 
+{{- /*
+How many pods of this namespace may be evicted at once. A budget sees no other namespace, so only that of the first
+region allows one, unless every group survives an eviction in each region: that takes two regions of three or more
+nodes, whose groups have their voters at home. Fewer than three nodes can spare none.
+*/}}
+{{- define "phonond.evictions" }}
+{{- $regions := include "phonond.regions" . | fromYamlArray }}
+{{- $goal := get (include "phonond.flags" .Values.flags | fromJson) "survival-goal" | lower }}
+{{- $independent := and (eq (len $regions) 2) (ne $goal "region") }}
+{{- $nodes := 0 }}
+{{- range $regions }}
+{{- $nodes = add $nodes .size }}
+{{- $independent = and $independent (ge (int .size) 3) }}
+{{- end }}
+{{- $withFirst := include "phonond.together" . | fromYamlArray | has (first $regions).resource }}
+{{- and (ge $nodes 3) (or $withFirst $independent) | ternary 1 0 }}
+{{- end }}
+
 {{- /* The value of --regions. */}}
 {{- define "phonond.hosts" }}
 {{- range $i, $region := include "phonond.regions" . | fromYamlArray }}

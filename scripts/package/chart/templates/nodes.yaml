@@ -52,7 +52,9 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "phonond.metadata" (dict "root" . "name" $name "app" $name) | nindent 2 }}
+  {{- /* Tells update.sh that the budget allows no eviction. */}}
+  {{- $restart := eq (include "phonond.evictions" .) "0" | ternary (dict "phonond-restart" "delete") dict }}
+  {{- include "phonond.metadata" (dict "root" . "name" $name "app" $name "annotations" $restart) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ $region.size }}

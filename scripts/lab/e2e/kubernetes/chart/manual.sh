@@ -49,14 +49,14 @@ test_the_manual_installs_adds_a_region_grows_and_shrinks() {
 	follow 'Add a region'
 	run_notes
 	check_node phonond-west
-	expect_budgets 'phonond:3 phonond-west:3'
+	expect_budgets phonond:6
 
 	follow 'Grow a region'
 	run_notes
-	expect_budgets 'phonond:5 phonond-west:3'
+	expect_budgets phonond:8
 
 	follow 'Shrink a region'
-	expect_budgets 'phonond:3 phonond-west:3'
+	expect_budgets phonond:6
 	expect_one_eviction phonond-{0,1}
 }
 

@@ -42,7 +42,7 @@ test_removing_the_first_region_renames_no_other() {
 	done
 	expect statefulsets '{.items[*].metadata.name}' 'phonond-north phonond-west'
 	expect statefulset/phonond-west "$identity" "$before"
-	expect poddisruptionbudgets '{.items[*].spec.selector..app}' 'phonond-north phonond-west'
+	expect poddisruptionbudgets '{.items[*].spec.selector..values[*]}' 'phonond-west phonond-north'
 	[[ ${node[*]} == *' --regions=west=phonond-west-0.phonond-west-nodes,'* ]] || fail "north does not find west: ${node[*]}"
 }
 
