@@ -131,6 +131,8 @@ type Recovery struct {
 	// Generation is the group's new recovery generation.
 	Generation uint64
 	Migration  LatestMigration
+	// Lossless says that the state has every committed entry.
+	Lossless bool
 }
 
 // tokenAfter returns a token above all that the lost replicas may have issued after state m. Without a plausible wall
@@ -152,6 +154,10 @@ func (m *machine) tokenAfter(r Recovery) uint64 {
 }
 
 func (m *machine) BeginEpoch(r Recovery) {
+	if r.Lossless {
+		m.raiseEpoch(r) // the higher tokens still fence a holder on the other side, should an operator recover that too
+		return
+	}
 	m.watches = newWatches(m.hasher()) // the lost replicas may have written any key
 	m.joinMigration(r.Migration)
 	m.invalidateGrants(r)
@@ -161,13 +167,18 @@ func (m *machine) BeginEpoch(r Recovery) {
 	m.fenceMigration(r)
 }
 
-// invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
-func (m *machine) invalidateGrants(r Recovery) {
+// raiseEpoch raises the epoch and the tokens.
+func (m *machine) raiseEpoch(r Recovery) {
 	token := m.tokenAfter(r)
 	// The epoch must rise, and its first token, epoch<<48, must be at least token. The -1 avoids skipping an epoch if
 	// token is exactly such a first token.
 	m.epoch = max(m.epoch, (token-1)>>tokenBits) + 1
 	m.advanceTokens(token)
+}
+
+// invalidateGrants raises the epoch and the tokens, and invalidates what clients hold from before a recovery.
+func (m *machine) invalidateGrants(r Recovery) {
+	m.raiseEpoch(r)
 	m.receipts.evictUpTo(m.clock) // the receipts of lost merges are lost too
 
 	if m.Restoring().Phase < RestorePrepared { // the recovery may have lost staged blocks, so abort the restore

@@ -35,6 +35,8 @@ type Machine interface {
 	//
 	// They may also have ended any open generation of a resource, so each is ended here too.
 	//
+	// A recovery that is [Recovery.Lossless] only raises the epoch and the tokens.
+	//
 	// The other replicas receive the result as a snapshot.
 	BeginEpoch(r Recovery)
 

@@ -138,7 +138,7 @@ type Remains struct {
 	// From names the most up-to-date replica, from which the group would be recovered.
 	From string `json:"from"`
 	// Wall is the time of the last surviving write in Unix milliseconds, or 0 if there is none. Writes
-	// acknowledged after it may be lost.
+	// acknowledged after it may be lost, unless Lossless is set.
 	Wall     int64     `json:"wall"`
 	Replicas []Remnant `json:"replicas"` // the surviving replicas, most up-to-date first
 	Silent   []string  `json:"silent"`   // unreachable nodes
@@ -146,6 +146,12 @@ type Remains struct {
 	First string `json:"first,omitempty"`
 	// Shortage describes the nodes with too little memory or disk space for a replica of the group, or is "".
 	Shortage string `json:"shortage,omitempty"`
+	// Lossless is true if the replicas have every acknowledged write. The recovery then keeps locks, sessions and open
+	// records.
+	Lossless bool `json:"lossless"`
+	// Restarted is true if the node's region has restarted and has not met another, where the cluster may have been
+	// recovered meanwhile.
+	Restarted bool `json:"restarted,omitempty"`
 }
 
 // Remnant is a surviving replica of a group that has lost quorum.
@@ -245,6 +251,18 @@ func (a Admin) Places(ctx context.Context) (Places, error) {
 // Remains describes the surviving replicas of a leaderless group. It changes nothing.
 func (a Admin) Remains(ctx context.Context, group string) (Remains, error) {
 	return readAs[Remains](ctx, a.conn, "PHONON.RECOVER", group)
+}
+
+// AllRemains is [Admin.Remains] for all groups that need a recovery, in the order in which they must be recovered. It
+// returns an error if there is none.
+func (a Admin) AllRemains(ctx context.Context) ([]Remains, error) {
+	return readAs[[]Remains](ctx, a.conn, "PHONON.RECOVER")
+}
+
+// RecoverLossless is like [Admin.Recover], but fails unless the recovery can prove that it loses nothing.
+func (a Admin) RecoverLossless(ctx context.Context, group, from string) error {
+	_, err := a.conn.Do(ctx, "PHONON.RECOVER", group, "FROM", from, "LOSSLESS")
+	return err
 }
 
 // Recover restarts a group that has lost quorum from the named replica, normally [Remains.From]. Writes that

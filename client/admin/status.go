@@ -33,8 +33,9 @@ type Status struct {
 	// Health has the health of each group.
 	Health []GroupHealth `json:"health,omitempty"`
 
-	// GoalUnmet is true if a group has no write quorum, or would lose it in a failure that the survival goal covers.
+	// GoalUnmet is true if a group has no write quorum, or would not survive a failure that the survival goal covers.
 	GoalUnmet    bool          `json:"goal_unmet,omitempty"`
+	RegionLoss   string        `json:"region_loss,omitempty"` // what the loss of each region would do, in one line
 	FailedLinks  []FailedLink  `json:"failed_links,omitempty"`
 	UnreadyNodes []UnreadyNode `json:"unready_nodes,omitempty"`
 	NodeStates   []NodeState   `json:"node_states,omitempty"`

@@ -48,8 +48,8 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key:     "survival_goal",
 			Default: GoalNode,
-			Help: "The failure that every group must survive: any one node, or any one region. region needs five " +
-				"nodes in three regions, and makes every write wait for a second region. Read only at bootstrap; " +
+			Help: "The failure that every group must survive: any one node, or any one region. region needs " +
+				"2 + 2 or 2 + 2 + 1 nodes, and makes every write wait for a second region. Read only at bootstrap; " +
 				"change it later with phononctl survive.",
 			value: choice(&c.SurvivalGoal, GoalNode, GoalRegion),
 		},

@@ -112,6 +112,19 @@ func (c *Config) Homes() []string {
 	return slices.DeleteFunc(c.Regions.Names(), func(r string) bool { return slices.Contains(c.WitnessRegions, r) })
 }
 
+// RegionLoss says in one line what the loss of each region does to a new cluster with these settings. It returns an
+// error if the nodes cannot meet the survival goal.
+func (c *Config) RegionLoss() (string, error) {
+	p, err := c.plan()
+	if err != nil {
+		return "", err
+	}
+	return p.RegionLoss(func(group string) bool {
+		byRule := slices.ContainsFunc(c.PlacementRules, func(r Rule) bool { return r.Region == group || r.Region == "" })
+		return group == c.Homes()[0] || byRule || c.DefaultPlacement == PlacementSpread
+	}), nil
+}
+
 // plan computes the replica placement of a new cluster, using addresses as node ids.
 func (c *Config) plan() (placement.Placement, error) {
 	var nodes []placement.Node

@@ -54,6 +54,9 @@ type Status struct {
 
 	Refusal string `json:",omitempty"` // on the leader: why it would reject a write now
 	Stuck   string `json:",omitempty"` // why the replica makes no progress; nodes of release 0.7.0 do not send it
+	Fenced  bool   `json:",omitempty"` // a recovery has taken the replica out of its group, and has not finished
+	// AwaitsRegion is set while the replica stays out of elections, because its whole region has restarted.
+	AwaitsRegion bool `json:",omitempty"`
 	// The next four fields describe the node, not the replica.
 	ClientRefusal string `json:",omitempty"` // why the node is pausing or rejecting its own clients
 	MemoryUsed    int64  `json:",omitempty"` // bytes of live heap
@@ -98,9 +101,15 @@ type Member struct {
 
 // Members returns the group's members as listed in the status.
 func (s *Status) Members() (members []Member) {
+	voters := slices.Clone(s.Voters)
 	for _, name := range s.Replicas {
 		node, _, _ := strings.Cut(name, "#") // a replica's name is NODE or NODE#NUMBER
-		members = append(members, Member{Name: name, Voter: slices.Contains(s.Voters, node)})
+		// During a replacement a node has two. The older one comes first, and the newer one gets its vote later.
+		i := slices.Index(voters, node)
+		members = append(members, Member{Name: name, Voter: i >= 0})
+		if i >= 0 {
+			voters = slices.Delete(voters, i, i+1)
+		}
 	}
 	return members
 }

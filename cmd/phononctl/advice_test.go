@@ -41,6 +41,13 @@ func down(nodes ...string) func(*matrixHarness) {
 	}
 }
 
+func restartEastAlone(s *matrixHarness) {
+	down("west-1", "east-1", "east-2")(s)
+	s.c.Start("east-1")
+	s.c.Start("east-2")
+	time.Sleep(10 * time.Second)
+}
+
 func ran(commands ...string) func(*matrixHarness) {
 	return func(s *matrixHarness) {
 		for _, command := range commands {
@@ -75,6 +82,7 @@ func refuseGuard(s *matrixHarness) {
 var withWitness = operation{regions: topology(2, 2, 1), goal: config.GoalNode, first: "east-1"}
 
 var adviceCases = []adviceCase{
+	{cluster: threeNodes, prepare: restartEastAlone, asks: "status", advice: "node proceed"},
 	{cluster: threeNodes, prepare: ran("node pause"), asks: "status", advice: "node resume"},
 	{cluster: threeNodes, prepare: ran("transfer-leader east west-1"), asks: "status", advice: "transfer-leader east"},
 	{cluster: threeNodes, prepare: failRecord, asks: "status", advice: "records retry --all"},

@@ -151,10 +151,8 @@ var operations = []operation{
 		otherRegion: "north",
 		losesNodes:  true,
 		prepare:     prepareLoss,
-		run: func(ctx context.Context, s *matrixHarness) {
-			_ = s.try(ctx, "recover", "system") && s.try(ctx, "recover", "east")
-		},
-		outcome: func(*matrixHarness, admin.Status) outcome { return forward },
+		run:         command("recover"),
+		outcome:     func(*matrixHarness, admin.Status) outcome { return forward },
 	},
 	{
 		name:        "upgrade",

@@ -227,7 +227,7 @@ func (s *matrixHarness) conditionHolds(clause string, command []string) bool {
 	switch {
 	case strings.Contains(clause, "only if it will never come back"): // the suggested command is "node remove NODE"
 		return s.faultOn(command[2]) == nodeDies
-	case strings.Contains(clause, "only if permanently lost"): // the suggested command is "recover GROUP"
+	case strings.Contains(clause, "only if permanently lost"): // the suggested command is "recover"
 		return s.op.losesNodes
 	}
 	return !strings.HasPrefix(clause, " when ")

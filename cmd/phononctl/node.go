@@ -40,7 +40,7 @@ var nodeResumeHelp = topic{
 }
 
 func (a *app) node() *cobra.Command {
-	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume [NODE]", RunE: usageOf}
+	c := &cobra.Command{Use: "node leave|remove|may-restart|pause|resume|proceed [NODE]", RunE: usageOf}
 	var cancel bool
 	m := &placementChange{a: a}
 	sub := func(name string, help topic, args int, run action) *cobra.Command {
@@ -80,6 +80,6 @@ func (a *app) node() *cobra.Command {
 		const done = `Replica changes are resumed; "phononctl status" shows the progress.`
 		return a.setPaused(ctx, "PHONON.NODE", "resume", done)
 	})
-	c.AddCommand(a.mayRestart())
+	c.AddCommand(a.mayRestart(), a.proceed())
 	return withHelp(c, nodeHelp)
 }

@@ -60,7 +60,7 @@ Node use1-a is leaving. Shut it down once "phononctl members" stops listing it; 
 		{"leave use1-c", exitFailed, "Nothing was done: try again."},
 		{"leave use1-a --cancel --dry-run", exitUsage, "--cancel cannot be combined"},
 		{"leave", exitUsage, "usage: phononctl node leave NODE"},
-		{"leav use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume [NODE]"},
+		{"leav use1-a", exitUsage, "usage: phononctl node leave|remove|may-restart|pause|resume|proceed [NODE]"},
 		{"pause use1-a", exitUsage, "usage: phononctl node pause"},
 	} {
 		expectRun(t, node, "node "+tt.args, tt.code, tt.want)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,80 +14,146 @@ import (
 )
 
 var recoverHelp = topic{
-	summary: "Force a group without a quorum back into service",
-	about: "Force a group that has lost its quorum back into service. Acknowledged writes may be lost, so " +
-		"restart the missing nodes instead if you can.",
+	summary: "Force the groups without a quorum back into service",
+	about: "Force all groups that have lost their quorum back into service, or the named one. It first says whether " +
+		"acknowledged writes may be lost. If so, restart the missing nodes instead if you can.",
 	examples: []string{
-		"See what is left of the group, and what would be lost",
-		"phononctl recover us-east-1 --dry-run",
+		"Go on without a region that is lost", "phononctl recover",
+		"See what is left of a group, and what would be lost", "phononctl recover us-east-1 --dry-run",
 	},
 }
 
 func (a *app) recoverGroup() *cobra.Command {
 	var dry, yes bool
-	c := &cobra.Command{Use: "recover GROUP", Args: argCount(1, 1), Annotations: mutating}
-	c.Flags().BoolVar(&dry, "dry-run", false, "only show the group's surviving replicas")
+	c := &cobra.Command{Use: "recover [GROUP]", Args: argCount(0, 1), Annotations: mutating}
+	c.Flags().BoolVar(&dry, "dry-run", false, "only show the surviving replicas, and what would be lost")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 
 	c.RunE = a.untimed(func(ctx context.Context, args []string) error {
-		var left admin.Remains
-		err := a.withTimeout(ctx, func(ctx context.Context) (err error) {
-			left, err = a.client.Admin().Remains(ctx, args[0])
-			return err
-		})
+		all, result, err := a.findRemains(ctx, args)
 		if err != nil {
 			return err
 		}
 		if dry || !a.out.json {
-			if err := a.out.message(left, describeRecovery(left)...); err != nil || dry {
+			if err := a.out.message(result, describeRecovery(all)...); err != nil || dry {
 				return err
 			}
 		}
-		if left.First != "" {
-			return fmt.Errorf("nothing was changed: recover the group %s first", left.First)
+		if first := all[0].First; first != "" {
+			return fmt.Errorf("nothing was changed: recover the group %s first", first)
 		}
 
+		groups := groupList(all)
 		if !yes {
 			if a.out.json { // the prompt needs context, but stdout is reserved for JSON
-				a.notify("%s", strings.Join(describeRecovery(left), "\n"))
+				a.notify("%s", strings.Join(describeRecovery(all), "\n"))
 			}
-			if err := a.confirm("Type yes to recover group " + left.Group + ": "); err != nil {
+			if err := a.confirm("Type yes to recover " + groups + ": "); err != nil {
 				return err
 			}
 		}
-
-		err = a.withTimeout(ctx, func(ctx context.Context) error {
-			return a.client.Admin().Recover(ctx, left.Group, left.From)
-		})
-		if err != nil {
+		if err := a.recoverAll(ctx, all); err != nil {
 			return err
 		}
-		if err := a.awaitLeader(ctx, left.Group); err != nil {
-			return err
-		}
-		return a.out.message(left, "Group "+left.Group+" has a leader again.")
+		return a.out.message(result, mapSlice(all, func(left admin.Remains) string {
+			return "Group " + left.Group + " has a leader again."
+		})...)
 	})
 	c.ValidArgsFunction = a.completer(groupNames)
 	return withHelp(c, recoverHelp)
 }
 
+// findRemains returns what is left of the named group, or of all that need a recovery. result is its form in JSON.
+func (a *app) findRemains(ctx context.Context, args []string) (all []admin.Remains, result any, err error) {
+	err = a.withTimeout(ctx, func(ctx context.Context) error {
+		if len(args) == 0 {
+			all, err = a.client.Admin().AllRemains(ctx)
+			result = all
+			return err
+		}
+		left, err := a.client.Admin().Remains(ctx, args[0])
+		all, result = []admin.Remains{left}, left
+		return err
+	})
+	return all, result, err
+}
+
+// recoverAll recovers groups in order, each at no greater loss than was announced, and waits for their leaders.
+func (a *app) recoverAll(ctx context.Context, all []admin.Remains) error {
+	for i, left := range all {
+		do := a.client.Admin().Recover
+		if left.Lossless {
+			do = a.client.Admin().RecoverLossless
+		}
+		err := a.withTimeout(ctx, func(ctx context.Context) error { return do(ctx, left.Group, left.From) })
+		if err != nil && i > 0 {
+			return fmt.Errorf("recovered %s, but not %s: %w", groupList(all[:i]), groupList(all[i:]), err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return a.awaitLeaders(ctx, all)
+}
+
 // leaderTimeout bounds the wait for a recovered group's election, which normally takes seconds.
 const leaderTimeout = time.Minute
 
-// awaitLeader waits until a group has a leader.
-func (a *app) awaitLeader(ctx context.Context, group string) error {
+// awaitLeaders waits until the groups have leaders.
+func (a *app) awaitLeaders(ctx context.Context, all []admin.Remains) error {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	for a.group(ctx, group).Leader == "" {
-		if !poll.Sleep(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", group)
+	for _, left := range slices.Backward(all) {
+		for a.group(ctx, left.Group).Leader == "" {
+			if !poll.Sleep(ctx, 200*time.Millisecond) {
+				return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", left.Group)
+			}
 		}
 	}
 	return nil
 }
 
-// describeRecovery describes a group's surviving replicas, and what a recovery would lose.
-func describeRecovery(left admin.Remains) (texts []string) {
+// groupList returns "group a", or "groups a, b".
+func groupList(all []admin.Remains) string {
+	names := strings.Join(mapSlice(all, func(left admin.Remains) string { return left.Group }), ", ")
+	if len(all) > 1 {
+		return "groups " + names
+	}
+	return "group " + names
+}
+
+// describeRecovery describes the groups' surviving replicas, and what their recovery would lose.
+func describeRecovery(all []admin.Remains) (texts []string) {
+	for _, left := range all {
+		texts = append(texts, describeRemains(left)...)
+	}
+
+	left := all[0]
+	lossless := !slices.ContainsFunc(all, func(left admin.Remains) bool { return !left.Lossless })
+	if len(left.Silent) > 0 {
+		texts = append(texts, "These nodes are unreachable: "+strings.Join(left.Silent, ", ")+".")
+	}
+	switch {
+	case len(left.Silent) == 0:
+	case lossless:
+		texts = append(texts, "They cannot serve without this side, and will rejoin by themselves. "+
+			"Never run recover on their side too, and do not go on if someone has.")
+	default:
+		texts = append(texts, "If you can restart them or repair their network, do that instead.",
+			"If they may be running behind a partition, stop them first. Otherwise they keep serving clients: both "+
+				"sides can grant the same lock until the partition heals, and then all their writes since the "+
+				"partition began are lost.")
+	}
+	if left.Restarted {
+		texts = append(texts, "This region has restarted, and has not met another since. If the cluster was recovered "+
+			"there meanwhile, do not go on: this side would serve old data, and one side's writes would be lost.")
+	}
+	if left.First != "" {
+		texts = append(texts, "Recover the group "+left.First+" first: phononctl recover "+left.First)
+	}
+	return texts
+}
+
+func describeRemains(left admin.Remains) (texts []string) {
 	for _, r := range left.Replicas {
 		made := "never written"
 		if r.Wall > 0 {
@@ -95,30 +162,24 @@ func describeRecovery(left admin.Remains) (texts []string) {
 		texts = append(texts, fmt.Sprintf("Node %s has replica %s with entry %d of term %d, %s.",
 			r.Node, r.Replica, r.Index, r.Term, made))
 	}
-	if len(left.Silent) > 0 {
-		texts = append(texts,
-			"These nodes are unreachable: "+strings.Join(left.Silent, ", ")+". "+
-				"If you can restart them or repair their network, do that instead.",
-			"If they may be running behind a partition, stop them first. Otherwise they keep serving clients: both "+
-				"sides can grant the same lock until the partition heals, and then all their writes since the "+
-				"partition began are lost.")
-	}
 
 	since := ""
 	if left.Wall > 0 {
 		since = " after " + formatTime(left.Wall)
 	}
-	texts = append(texts, fmt.Sprintf(
-		"The group would be recovered from replica %s. Writes acknowledged%s may be lost.", left.From, since))
+	loss := "Writes acknowledged" + since + " may be lost."
+	locks := "Clients lose the locks that they hold in this group, and are notified."
+	if left.Lossless {
+		loss = "Nothing is lost: these replicas have every acknowledged write."
+		locks = "Clients keep their locks, sessions and open records."
+	}
+	texts = append(texts, fmt.Sprintf("Group %s would be recovered from replica %s. %s", left.Group, left.From, loss))
 	if left.Group != "system" {
-		texts = append(texts, "Clients lose the locks that they hold in this group, and are notified.")
+		texts = append(texts, locks)
 	}
 	if left.Shortage != "" {
 		texts = append(texts, "Some nodes cannot hold a replica of the group ("+left.Shortage+"). "+
 			"Free up capacity first, or the group may reject writes.")
-	}
-	if left.First != "" {
-		texts = append(texts, "Recover the group "+left.First+" first: phononctl recover "+left.First)
 	}
 	return texts
 }

@@ -60,3 +60,25 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoverWithoutAGroupRecoversAllInOrderAtNoGreaterLossThanAnnounced(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{
+		"PHONON.RECOVER": l{
+			m{"group", "system", "from", "b-1", "lossless", 1, "silent", l{"a-1"}},
+			m{"group", "a", "from", "b-2", "lossless", 1, "first", "system"},
+			m{"group", "b", "from", "b-1", "first", "system"},
+		},
+		"PHONON.RECOVER system FROM b-1 LOSSLESS": clienttest.Status("OK"),
+		"PHONON.RECOVER a FROM b-2 LOSSLESS":      clienttest.Status("OK"),
+		"PHONON.RECOVER b FROM b-1":               clienttest.Error("ERR run the command again"),
+	})
+	code, stdout, stderr := run("--addr", node.Addr, "recover", "--yes")
+	for _, text := range []string{
+		"replica b-2. Nothing is lost", "Clients keep their locks", "replica b-1. Writes acknowledged may be lost",
+		"stop them first", "recovered groups system, a, but not group b",
+	} {
+		if code != exitFailed || !strings.Contains(stdout+stderr, text) {
+			t.Errorf("exit code %d; %q is missing in\n%s%s", code, text, stdout, stderr)
+		}
+	}
+}

@@ -58,6 +58,9 @@ func (a *app) statusRows(s admin.Status) [][]string {
 		{"size", plural(s.Nodes, "node") + ", " + regionCount(s) + ", " + plural(s.Groups, "group")},
 		{"survival goal", noted(s.Goal, "not met", s.GoalUnmet)},
 	}
+	if s.RegionLoss != "" {
+		rows = append(rows, []string{"loss of region", s.RegionLoss})
+	}
 	if s.WitnessRegions != "" {
 		rows = append(rows, []string{"witness regions", s.WitnessRegions})
 	}

@@ -8,8 +8,9 @@ import (
 )
 
 var surviveHelp = topic{
-	summary:  "Choose to survive the loss of a node or of a region",
-	about:    "Set the survival goal: the loss of any one node, or of any one region.",
+	summary: "Choose to survive the loss of a node or of a region",
+	about: "Set the survival goal: the loss of any one node, or of any one region. With only two regions, " +
+		"region puts every write into both, and \"phononctl recover\" goes on without a loss.",
 	examples: []string{"See which replicas would move", "phononctl survive region --dry-run"},
 }
 
@@ -18,8 +19,8 @@ func (a *app) survive() *cobra.Command {
 	c := &cobra.Command{Use: "survive node|region", Args: argCount(1, 1), Annotations: mutating}
 	c.RunE = a.timed(func(ctx context.Context, args []string) error {
 		goal := strings.ToLower(args[0])
-		did := "When its replicas have moved, the cluster survives the loss of any " + goal + ". " +
-			"\"phononctl status\" shows the progress."
+		did := "The survival goal is " + goal + ", and is met when the replicas have moved. " +
+			"\"phononctl status\" shows the progress, and what the loss of a region does."
 		return m.do(ctx, changeResult{Goal: goal}, did, "PHONON.REGION", "SURVIVE", goal)
 	})
 	m.addFlags(c)

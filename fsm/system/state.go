@@ -132,6 +132,9 @@ type Group struct {
 	// RecoveredFrom names the surviving replica from which the group was recovered after losing its quorum. It
 	// is cleared once all nodes have returned or been removed.
 	RecoveredFrom string `json:"from,omitempty"`
+	// Lossless is set with RecoveredFrom if that replica provably had every committed entry, and the old generation can
+	// commit no more.
+	Lossless bool `json:"lossless,omitempty"`
 	// InitialVoters names the first voters of a group that was added to a running cluster. It never changes, so
 	// each of them bootstraps with the same Raft configuration, however late its node learns of the group.
 	InitialVoters []string `json:"first,omitempty"`

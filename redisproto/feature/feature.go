@@ -19,6 +19,7 @@
 //   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, SAMPLES in
 //     AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows;
 //     refusals in REF.RECORDS
+//   - Level 10, for regions: groups of two voters in each of two regions; "lossless" in a recovered group's metadata
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -43,6 +44,9 @@ const Bindings = Allowances
 
 // ChangingLimits lets SEM.ACQUIRE pass another LIMIT than the holders did.
 const ChangingLimits = Allowances
+
+// Proofs lets a recovery prove that it loses nothing, which needs every leader to announce its membership changes.
+const Proofs = Allowances
 
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{

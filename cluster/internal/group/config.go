@@ -38,6 +38,11 @@ type Config struct {
 	CheckPosition func(Position) error
 	Timing        Timing
 	Limits        Limits
+	// Fenced opens the replica as [Group.Fence] leaves it.
+	Fenced bool
+	// AwaitsRegion, if not nil, reports whether the replica must stay out of elections, because its node has restarted
+	// and may have missed a recovery. It must be fast.
+	AwaitsRegion func() bool
 
 	// OpenContext, if not nil, cancels [Open], which can take a while to restore the last snapshot.
 	OpenContext context.Context
@@ -99,6 +104,7 @@ func (c Config) withDefaults() Config {
 	c.Replica = cmp.Or(c.Replica, c.Node)
 	c.Limits = c.Limits.withDefaults()
 
+	setDefault(&c.AwaitsRegion, false)
 	setDefault(&c.MemoryFull, false)
 	setDefault(&c.Capacity, groupapi.Capacity{})
 	setDefault(&c.WatchBudget, fsm.MaxWatchBytes)

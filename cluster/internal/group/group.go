@@ -58,6 +58,7 @@ type Group struct {
 	watchdog  *watchdog.Watchdog
 	logEnds   logEnds
 
+	fenced atomic.Bool
 	closed atomic.Bool // set by Close and Recover
 }
 
@@ -71,6 +72,7 @@ func Open(cfg Config) (*Group, error) {
 		defer context.AfterFunc(cfg.OpenContext, g.tasks.Cancel)()
 	}
 
+	g.fenced.Store(cfg.Fenced)
 	g.wire()
 	if err := g.raft.Start(ctx, g.cfg.raftConfig(), g.applier, g.admission); err != nil {
 		g.tasks.Cancel()
@@ -90,6 +92,9 @@ func Open(cfg Config) (*Group, error) {
 	g.tasks.Go(func() { g.everywhere.Run(ctx) })
 	if cfg.Outbox != nil {
 		g.tasks.Go(func() { cfg.Outbox.Run(ctx) })
+	}
+	if len(g.raft.OtherVoters()) == 0 { // a sole voter, as after a recovery, has no leader to wait for
+		g.raft.Campaign()
 	}
 	return g, nil
 }

@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,9 +17,6 @@ import (
 	"phonond/cluster/internal/placement"
 	"phonond/cluster/status"
 )
-
-// changeTimeout is how long a membership change may wait for the previous one.
-const changeTimeout = 10 * time.Second
 
 // membership changes a group's members and its leader, one operation at a time.
 type membership struct {
@@ -97,9 +95,20 @@ func (g *Group) SetChangeBlocker(waits string) { g.members.blocker.Store(&waits)
 
 // ChangeMembership performs one membership change and waits for it to commit. It must not be called
 // concurrently. It returns [ErrTransferring] during a leadership transfer.
-func (g *Group) ChangeMembership(s placement.Step) error { return g.members.change(s) }
+func (g *Group) ChangeMembership(s placement.Step) error {
+	return g.members.change(func() error { return g.members.take(s) })
+}
 
-func (m *membership) change(s placement.Step) error {
+// EndMembershipChanges records that the changes so far have committed, and that no other is about to begin. Until then a
+// recovery must allow for the votes before and after them. The rules of [Group.ChangeMembership] apply.
+func (g *Group) EndMembershipChanges() error {
+	if len(raftshim.Changing(g.raft.Servers())) == 0 {
+		return nil
+	}
+	return g.members.change(g.raft.ClearMarks)
+}
+
+func (m *membership) change(f func() error) error {
 	select {
 	case m.slot <- struct{}{}:
 		defer func() { <-m.slot }()
@@ -109,19 +118,22 @@ func (m *membership) change(s placement.Step) error {
 
 	m.changing.Store(true) // must precede raft's switch to the new configuration: see committed
 	defer m.changing.Store(false)
-	m.lease.Drop()
+	return f()
+}
 
-	id := raft.ServerID(s.Name)
-	addr := raft.ServerAddress(s.Name)
+func (m *membership) take(s placement.Step) error {
 	switch s.Action {
 	case placement.Add:
-		return m.raft.AddNonvoter(id, addr, 0, changeTimeout).Error()
-	case placement.Promote:
-		return m.raft.AddVoter(id, addr, 0, changeTimeout).Error()
-	case placement.Demote:
-		return m.raft.DemoteVoter(id, 0, changeTimeout).Error()
+		return m.raft.AddLearner(s.Name)
+	case placement.Promote, placement.Demote:
+		return m.raft.SetVote(s.Name, s.Action == placement.Promote, m.lease.Drop)
 	case placement.Remove:
-		return m.raft.RemoveServer(id, 0, changeTimeout).Error()
+		if slices.Contains(m.raft.Voters(), s.Name) { // the announcement must outlast the change, so demote it first
+			if err := m.raft.SetVote(s.Name, false, m.lease.Drop); err != nil {
+				return err
+			}
+		}
+		return m.raft.Remove(s.Name)
 	}
 	return fmt.Errorf("unknown membership change %q", s.Action)
 }

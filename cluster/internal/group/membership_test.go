@@ -9,7 +9,8 @@ import (
 )
 
 // A leader shows a new configuration immediately, but must not report it as settled before it is committed. If
-// the leader fails first, its successor may need the replica that was being removed.
+// the leader fails first, its successor may need the replica that was being removed. And no vote changes before its
+// announcement has committed.
 func TestStatusShowsMembershipChangeAsPendingUntilCommitted(t *testing.T) {
 	grouptest.Run(t, func(r *grouptest.Harness) {
 		r.OpenAll()
@@ -20,12 +21,15 @@ func TestStatusShowsMembershipChangeAsPendingUntilCommitted(t *testing.T) {
 		go func() {
 			changed <- leader.ChangeMembership(placement.Step{Action: placement.Remove, Name: r.Follower().Node})
 		}()
-		r.Wait("the leader to adopt the new configuration", func() bool { return len(leader.Status().Replicas) == 2 })
+		r.Wait("the leader to adopt the new configuration", func() bool {
+			_, changing := leader.Electorate()
+			return len(changing) == 1
+		})
 		if s := leader.Status(); s.Settled || !s.Serving {
 			t.Errorf("Settled = %v, Serving = %v; want false, true", s.Settled, s.Serving)
 		}
-		if err := <-changed; err == nil {
-			t.Error("membership change succeeded on a partitioned leader")
+		if err := <-changed; err == nil || len(leader.Status().Voters) != 3 {
+			t.Error("a partitioned leader has changed the voters")
 		}
 		r.Net.HealAll()
 		r.Wait("the configuration to commit", func() bool { return r.Leader().Status().Settled })

@@ -77,6 +77,9 @@ func (g *Group) Heartbeat(lease bool) groupapi.HeartbeatResponse {
 		// Grant before the term is read, so that no vote can come in between.
 		granted = g.raft.GrantLease(g.cfg.Timing.LeaseGrant)
 	}
+	if g.Fenced() { // checked after the grant, so that [Group.Fence] cannot miss that
+		return groupapi.HeartbeatResponse{Space: g.cfg.Space()} // no leader has term 0
+	}
 	p := groupapi.HeartbeatResponse{LeaseGrant: granted, Term: g.raft.CurrentTerm(), Space: g.cfg.Space()}
 	if g.Stuck() != nil {
 		return p // waiting for the state would block the connection, which other groups share

@@ -8,11 +8,41 @@ import (
 
 	"phonond/cluster/internal/group/applied"
 	"phonond/cluster/internal/group/groupapi"
+	"phonond/cluster/internal/group/raftshim"
 	"phonond/cluster/internal/group/storage"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
+
+// Fence takes the replica out of its group for good, and keeps it open for [Group.LogEnd] and [Group.Recover]. Once it
+// returns without an error, no quorum that includes the replica can commit another entry, confirm a read or hold a lease.
+// The caller must have recorded that the replica is to be reopened with [Config.Fenced].
+func (g *Group) Fence() error {
+	g.fenced.Store(true)
+	g.lead.End(nil)
+	g.raft.Fence()
+	if !tasks.Sleep(g.tasks.Ctx, g.raft.GrantRemaining()) {
+		return groupapi.ErrStopped
+	}
+	return g.raft.Err()
+}
+
+// Fenced reports whether [Group.Fence] was called, in this run or an earlier one.
+func (g *Group) Fenced() bool { return g.fenced.Load() }
+
+// Electorate returns the voters in the replica's last configuration, and the members whose vote may differ in a
+// configuration that another replica uses.
+func (g *Group) Electorate() (voters, changing []string) {
+	servers := g.raft.Servers()
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, string(s.ID))
+		}
+	}
+	return voters, raftshim.Changing(servers)
+}
 
 // RecoveryTarget is the new replica from which a group restarts after it has permanently lost its quorum.
 type RecoveryTarget struct {

@@ -53,6 +53,8 @@ func (g *Group) Status() status.Status {
 		Space:         g.cfg.Space(),
 		LogWrite:      g.raft.WriteLatency(),
 		Waiting:       g.Waiters(),
+		Fenced:        g.Fenced(),
+		AwaitsRegion:  g.cfg.AwaitsRegion(),
 	}
 	s.Scripts, s.ScriptRetries = g.scripts.Runs()
 	_, s.DiskWait = g.raft.DiskWait()

@@ -37,6 +37,8 @@ func (g *Group) wireLog() {
 		Space:         cfg.Space,
 		Essential:     leadership.OpensTerm,
 		CheckPosition: cfg.CheckPosition,
+		Fenced:        cfg.Fenced,
+		Abstains:      cfg.AwaitsRegion,
 		Uptime:        cfg.Clocks.Uptime,
 		PriorGrant:    cfg.Timing.PriorLeaseGrant,
 		Pipeline:      cfg.Limits.Pipeline,
@@ -156,6 +158,7 @@ func (g *Group) wireLeadership() {
 		PollTimeout:  cfg.Timing.pollTimeout(),
 		FeatureLevel: cfg.FeatureLevel,
 		Reports:      g.admission,
+		Barred:       func() bool { return g.Fenced() || cfg.AwaitsRegion() },
 	})
 	g.elections = leadership.NewElections(leadership.ElectionsConfig{
 		Node:          cfg.Node,

@@ -202,6 +202,7 @@ func (n *Node) route() {
 	n.tasks.Go(n.replicas.Run)
 	n.tasks.Go(n.membership.ReportPositions)
 	n.tasks.Go(n.membership.Rediscover)
+	n.tasks.Go(n.membership.SeekRegion)
 	n.tasks.Go(n.sentinel.Run)
 }
 

@@ -84,26 +84,38 @@ func newTopology(nodes []Node, regions []string, goal Goal) (*topology, error) {
 	return t, nil
 }
 
-// canLoseRegion returns an error if the nodes cannot meet GoalRegion, which needs five voters with at most two
-// per region.
+// canLoseRegion returns an error if the nodes cannot meet GoalRegion, which needs two voters in each of two regions, or
+// five voters with at most two per region. The error names the nearest layout that can.
 func (t *topology) canLoseRegion() error {
-	var have []string
+	missing := MaxVoters - t.spread(2)
+	if missing <= 0 || t.paired() {
+		return nil
+	}
+	var have, small []string
 	for _, r := range slices.Concat(t.regions, t.witness) {
 		have = append(have, fmt.Sprintf("%s %d", r, len(t.at[r])))
+		if len(t.at[r]) == 1 {
+			small = append(small, "1 in "+r)
+		}
 	}
-	populated := t.spread(1)
-	replicas := t.spread(2)
-	if populated < 3 {
-		return fmt.Errorf("%w: surviving the loss of a region needs nodes in three regions, but the cluster has them in %d (%s); "+
-			"add nodes in a third region, or in a witness region",
-			ErrImpossible, populated, strings.Join(have, ", "))
+	var add []string
+	switch regions := t.spread(1); {
+	case regions > 2:
+		add = small[:missing]
+	case regions == 1:
+		add = append(small, "2 in a second region")
+	case len(t.witness) > 0:
+		add = append(small, "1 in a third region")
+	default:
+		add = small
 	}
-	if replicas < MaxVoters {
-		return fmt.Errorf("%w: surviving the loss of a region needs %d voters, at most two per region, but the nodes provide %d (%s); "+
-			"add %d more, in regions that have fewer than two",
-			ErrImpossible, MaxVoters, replicas, strings.Join(have, ", "), MaxVoters-replicas)
-	}
-	return nil
+	return fmt.Errorf("%w: surviving the loss of a region needs 2 + 2 nodes, or 2 + 2 + 1 with a third region or a witness, "+
+		"but the cluster has %s; add %s", ErrImpossible, strings.Join(have, ", "), strings.Join(add, " and "))
+}
+
+// paired reports whether each group gets [PairedVoters].
+func (t *topology) paired() bool {
+	return t.goal == GoalRegion && t.spread(1) == 2 && t.spread(2) == PairedVoters && len(t.witness) == 0
 }
 
 // spread returns how many voters a group can have if no region may hold more than limit of them.
@@ -144,6 +156,9 @@ func (t *topology) system() Group {
 			want = n
 			break
 		}
+	}
+	if t.paired() {
+		want = PairedVoters
 	}
 
 	// Start with a limit per region that is just below a quorum, and raise it only if that yields too few voters. If

@@ -28,20 +28,23 @@ type Step struct {
 	TransferLeadership bool
 }
 
-// DeadVoters lists the voters whose nodes are marked dead, by whether they work again.
+// DeadVoters lists the voters whose nodes are marked dead, by whether they work again, and those whose nodes have
+// returned with an empty disk.
 type DeadVoters struct {
-	Down, Returned []string
+	Down, Returned, Wiped []string
 }
 
 // NextStep returns the next change that brings members closer to the wanted voters and learners. Raft switches
 // to a new configuration immediately, so NextStep returns only changes after which a quorum is up. A dead voter
-// is thus removed before its replacement is promoted, and a live voter afterwards.
+// is thus removed before its replacement is promoted, and a live voter afterwards. One of [PairedVoters] always stays
+// until then: five voters need the same quorum, but among three, one region would have a quorum of its own.
 //
 // leader is the name of the leader's replica, which is never removed or demoted: it must transfer the
 // leadership first.
 func NextStep(leader string, members []status.Member, voters, learners []string, dead DeadVoters) Step {
 	t := newTransition(leader, members, voters, learners)
 	t.spared = t.sparedVoters(dead)
+	t.wiped = dead.Wiped
 	if step, ok := t.demoteDead(); ok {
 		return step
 	}
@@ -71,6 +74,7 @@ type transition struct {
 	learners []string // the wanted learners
 	wanted   []string // both
 	spared   []string // see [transition.sparedVoters]
+	wiped    []string // see [DeadVoters]
 
 	voting int // members that vote
 	up     int // members that vote and are up
@@ -119,12 +123,17 @@ func (t *transition) sparedVoters(dead DeadVoters) []string {
 	return spared
 }
 
+// growsFirst reports whether even a dead voter keeps its vote until its replacement has one.
+func (t *transition) growsFirst() bool {
+	return t.voting == PairedVoters && len(t.voters) == PairedVoters
+}
+
 // demoteDead demotes a dead voter that is to become a learner. It waits until a replacement has caught up, if one is
 // needed, because the dead voter may return in the meantime. But it must precede the promotion: in a group of three, a
 // fourth voter would raise the quorum to three while only two of the current voters are up.
 func (t *transition) demoteDead() (Step, bool) {
 	replaceable := t.ready > 0 || t.kept == len(t.voters)
-	if !replaceable || t.up < quorum(t.voting-1) {
+	if !replaceable || t.up < quorum(t.voting-1) || t.growsFirst() {
 		return Step{}, false
 	}
 	for _, m := range t.members {
@@ -146,7 +155,8 @@ func (t *transition) removeUnwanted() (Step, bool) {
 		}
 		liveVoter := m.Voter && m.Up
 		onSameNode := func(name string) bool { return ReplicaNode(name) == ReplicaNode(m.Name) }
-		if liveVoter && !slices.ContainsFunc(t.wanted, onSameNode) {
+		inTheWay := slices.ContainsFunc(t.wanted, onSameNode) && !slices.Contains(t.wiped, m.Name)
+		if (liveVoter || m.Voter && t.growsFirst()) && !inTheWay {
 			continue
 		}
 

@@ -20,6 +20,8 @@ const (
 	// MaxVoters is the maximum number of voters in a group. Five survive two failures; more would make every
 	// write wait for more disks.
 	MaxVoters = 5
+	// PairedVoters is the number of voters under [GoalRegion] in a cluster of two regions: two in each.
+	PairedVoters = 4
 	// MaxRegions is the maximum number of regions. Each has a Raft group with its own heartbeats, which is
 	// cheap up to about fifty groups.
 	MaxRegions = 64
@@ -43,7 +45,8 @@ const (
 	// GoalNode: any one node may fail. If the home region has three nodes, a write does not wait for
 	// another region.
 	GoalNode Goal = "node"
-	// GoalRegion: any one region may fail. Every write waits for a node of another region.
+	// GoalRegion: any one region may fail without a loss of data. Every write waits for a node of another region. With
+	// only two regions, the groups then stop until they are recovered.
 	GoalRegion Goal = "region"
 )
 
@@ -144,6 +147,9 @@ func ByOrder(regions []string) Distance {
 // There are five voters: two in the home region, and at most two in any region. A quorum of three thus survives
 // the loss of a region. With only three voters, one per region, no node could be restarted while a region is
 // down. Every other region gets one voter before any gets a second.
+//
+// In a cluster of two regions, every group has two voters in each, the system group too. Neither region has a quorum,
+// and each has a voter of every quorum.
 //
 // # Learners and the system group
 //

@@ -244,12 +244,13 @@ func TestPlanRejectsInvalidInput(t *testing.T) {
 
 func TestPlanRejectsUnachievableRegionGoal(t *testing.T) {
 	for topology, says := range map[string]string{
-		"a2 b2":     "add nodes in a third region, or in a witness region",
-		"a9":        "has them in 1 (a 9)",
-		"a5 b5 c0":  "has them in 2 (a 5, b 5, c 0)",
-		"a1 b1 c1":  "the nodes provide 3 (a 1, b 1, c 1); add 2 more",
-		"a9 b1 c1":  "the nodes provide 4 (a 9, b 1, c 1); add 1 more",
-		"a2 b1 w1!": "add 1 more",
+		"a2 b1":     "has a 2, b 1; add 1 in b",
+		"a1 b1":     "add 1 in a and 1 in b",
+		"a9":        "has a 9; add 2 in a second region",
+		"a2 w2!":    "add 1 in a third region",
+		"a1 b1 c1":  "add 1 in a and 1 in b",
+		"a9 b1 c1":  "add 1 in b",
+		"a2 b1 w1!": "add 1 in b",
 	} {
 		nodes, regions := parseTopology(t, topology)
 		_, err := Plan(nodes, regions, GoalRegion)
@@ -312,11 +313,12 @@ func violatedRule(p Placement, nodes []Node, regions []string) string {
 	if len(p.Groups) != len(regions)+1 || p.Groups[0].Name != System {
 		return "not one group per region and the system group"
 	}
+	paired := p.Goal == GoalRegion && len(nodesIn) == 2
 	for _, n := range nodes {
 		if stops := p.StopsWithout(n.ID); len(nodes) >= 3 && len(stops) > 0 {
 			return fmt.Sprintf("without node %s these stop: %v", n.ID, stops)
 		}
-		if stops := p.StopsWithout(p.nodesIn(n.Region)...); p.Goal == GoalRegion && len(stops) > 0 {
+		if stops := p.StopsWithout(p.nodesIn(n.Region)...); p.Goal == GoalRegion && !paired && len(stops) > 0 {
 			return fmt.Sprintf("without region %s these stop: %v", n.Region, stops)
 		}
 	}
@@ -333,8 +335,11 @@ func violatedRule(p Placement, nodes []Node, regions []string) string {
 				atHome++
 			}
 		}
-		if n := len(g.Voters); n == 0 || n > MaxVoters || n%2 == 0 && len(nodes) > 2 {
+		if n := len(g.Voters); n == 0 || n > MaxVoters || paired != (n%2 == 0 && len(nodes) > 2) {
 			return fmt.Sprintf("%s has %d voters", g.Name, n)
+		}
+		if paired && QuorumRegion(g.Voters, func(id string) string { return regionOf[id].Region }) != "" {
+			return g.Name + " has a quorum in one of two regions"
 		}
 		if g.Name == System && len(replicas) != len(nodes) {
 			return "a node has no replica of the system group"

@@ -33,7 +33,7 @@ type Health struct {
 // nodes survive the loss of any region.
 //
 // A swap within the dead node's region is preferred. A region gets a quorum of the votes only if the group would
-// otherwise stop with the next node. A group without a quorum is left alone, because it cannot change its members.
+// otherwise stop with the next node, and never one of [PairedVoters]. A group without a quorum is left alone, because it cannot change its members.
 func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health) ([]Group, error) {
 	t, err := newTopology(nodes, regions, goal)
 	if err != nil {
@@ -148,6 +148,9 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 	// A swap within the dead node's region leaves every region its number of votes, so look no further.
 	if id, ok := d.pick(d.regionOf[dead], unfit); ok {
 		return [][]string{append(rest, id)}
+	}
+	if d.paired() { // writes would no longer reach both regions
+		return nil
 	}
 
 	// Otherwise, swap it for a node of another region, or drop it and a second voter to go from five voters to three.

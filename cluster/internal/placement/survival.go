@@ -97,5 +97,5 @@ func (p Placement) dependsOnAwayRegion(g Group, region string) bool {
 	for _, id := range g.Voters {
 		votes += one(slices.Contains(nodes, id))
 	}
-	return len(nodes) > 1 && votes > (len(g.Voters)-1)/2
+	return len(nodes) > 1 && votes >= quorum(len(g.Voters))
 }

@@ -279,7 +279,7 @@ func TestCrashedLeaderIsNotReportedAsUnreachable(t *testing.T) {
 		if v := operator.Do("PHONON.RECOVER", "system"); v.IsError() {
 			r.t.Errorf("PHONON.RECOVER system = %s", v.Str)
 		}
-		r.waitStatus("b-1", "recovery is an option", func(s admin.Status) bool { return warns(s, `"phononctl recover system"`) })
+		r.waitStatus("b-1", "recovery is an option", func(s admin.Status) bool { return warns(s, `"phononctl recover"`) })
 	})
 }
 

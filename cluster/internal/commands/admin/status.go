@@ -86,6 +86,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"trusted_listen", trusted.Listen,
 		"trusted_networks", strings.Join(trusted.Networks, ","),
 		"trusted_user", trusted.User,
+		"region_loss", regionLoss(state, groups),
 	)
 }
 

@@ -125,7 +125,7 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 		return "it was just recovered and is about to elect one"
 	}
 
-	recovery := fmt.Sprintf(`"phononctl recover %s"`, g.Name)
+	recovery := `"phononctl recover"`
 	systemHidden := slices.ContainsFunc(groups, func(o health.GroupView) bool {
 		return o.Name == placement.System && o.WhyHidden() != ""
 	})
@@ -134,8 +134,6 @@ func noLeaderAdvice(state *system.State, groups []health.GroupView, g *health.Gr
 		recovery = "restore a backup"
 	case g.Name != placement.System && systemHidden:
 		recovery = "recover it from a node that reaches group system"
-	case g.Name != placement.System && !systemHasLeader(groups):
-		recovery = "recover group system first"
 	}
 	return g.WhyNoLeader(recovery)
 }

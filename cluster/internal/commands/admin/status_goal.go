@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -47,6 +48,30 @@ func goalWarnings(state *system.State, groups []health.GroupView, network health
 			r.causes, r.failures, noun, strings.Join(names[r], ", ")))
 	}
 	return list
+}
+
+// soleRegionWarnings names the groups that acknowledge writes within one region, although the goal is both.
+func soleRegionWarnings(state *system.State, groups []health.GroupView) (list []string) {
+	names := map[string][]string{}
+	for _, g := range groups {
+		if region := g.Health.Survival(state, health.Network{}).SoleRegion; region != "" {
+			names[region] = append(names[region], g.Name)
+		}
+	}
+	for _, region := range slices.Sorted(maps.Keys(names)) {
+		list = append(list, fmt.Sprintf("the survival goal is not met: until both regions have two voters, writes may be "+
+			"in region %s only (%s)", region, strings.Join(names[region], ", ")))
+	}
+	return list
+}
+
+// regionLoss says what the loss of each region would do with the current voters.
+func regionLoss(state *system.State, groups []health.GroupView) string {
+	voters := map[string][]string{}
+	for _, g := range groups {
+		voters[g.Name] = g.Voters
+	}
+	return metadata.RegionLoss(state, voters)
 }
 
 // whyUnmet explains why a group would not survive a failure that the survival goal covers.

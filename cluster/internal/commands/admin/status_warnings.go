@@ -50,6 +50,7 @@ func (c *Commands) warnings(
 		list,
 		healthWarnings(state, groups),
 		goalWarnings(state, groups, network),
+		soleRegionWarnings(state, groups),
 		c.repairWarnings(state, groups, reports),
 		c.unreachableWarnings(state, groups, reports, network),
 		health.NodeWarnings(groups),

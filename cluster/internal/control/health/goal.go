@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
 )
@@ -15,6 +16,8 @@ type Survival struct {
 	// FatalNodes and FatalRegions are the failures that the goal covers and that would cost the group its write
 	// quorum. They are empty if it has none.
 	FatalNodes, FatalRegions []string
+	// SoleRegion is a region that has a quorum of its own, although every write is to be in both of two regions.
+	SoleRegion string
 }
 
 // Fatal returns the number of fatal failures.
@@ -35,11 +38,16 @@ func (g *Group) Survival(state *system.State, network Network) (s Survival) {
 		return s
 	}
 
+	// Two regions cannot keep a quorum without one of them. Their goal is that each has all the data.
+	paired := metadata.Paired(state)
+	if paired {
+		s.SoleRegion = g.quorumRegion(state)
+	}
+	coversRegions := placement.Goal(state.Goal) == placement.GoalRegion && !paired
 	for _, n := range state.Nodes {
 		if !network.keepsQuorum(healthy, quorum, LinkEnd{Node: n.ID}) {
 			s.FatalNodes = append(s.FatalNodes, n.ID)
 		}
-		coversRegions := placement.Goal(state.Goal) == placement.GoalRegion
 		if coversRegions && !network.keepsQuorum(healthy, quorum, LinkEnd{Region: n.Region}) {
 			s.FatalRegions = append(s.FatalRegions, n.Region)
 		}
@@ -47,8 +55,18 @@ func (g *Group) Survival(state *system.State, network Network) (s Survival) {
 	slices.Sort(s.FatalNodes)
 	slices.Sort(s.FatalRegions)
 	s.FatalRegions = slices.Compact(s.FatalRegions)
-	s.Met = s.Fatal() == 0
+	s.Met = s.Fatal() == 0 && s.SoleRegion == ""
 	return s
+}
+
+func (g *Group) quorumRegion(state *system.State) string {
+	var voters []string
+	for _, r := range g.Replicas {
+		if r.Voter {
+			voters = append(voters, r.Node)
+		}
+	}
+	return placement.QuorumRegion(voters, func(id string) string { return cmp.Or(state.Node(id), new(system.Node)).Region })
 }
 
 // CanMeetGoal reports whether the cluster has enough nodes to survive any failure at all. If not, that is a lasting

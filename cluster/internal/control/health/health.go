@@ -145,8 +145,11 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	if follows {
 		s.Lag = lead.LastLog - min(last, lead.LastLog)
 	}
+	s.down = s.down || r.Fenced
 	s.unconfirmed = s.down || r.Unreachable
 	switch {
+	case r.Fenced:
+		s.Trouble = "is fenced by a recovery that has not finished"
 	case r.Stuck != "":
 		s.Trouble = "is stuck: " + r.Stuck
 		s.Stuck = true
@@ -171,7 +174,7 @@ func evaluateReplica(r *Report, lead *status.Status) Replica {
 	switch {
 	case r.Unreachable && (s.Trouble == "" || s.down):
 		s.Risk = "is " + r.NodeState
-	case s.down && restarting == "" && r.Stuck == "":
+	case s.down && restarting == "" && r.Stuck == "" && !r.Fenced:
 		s.Risk = "has no contact with a leader"
 	}
 	if left := applyLag(r, lead); s.Risk == "" && left > 0 {

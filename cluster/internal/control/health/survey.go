@@ -48,7 +48,7 @@ type GroupView struct {
 	LastLog            uint64 // the leader's last log index
 	Token              uint64 // the highest fencing token on any replica
 	Replicas           []Report
-	Voters, DownVoters []string // the current voters, and those of them that did not report
+	Voters, DownVoters []string // the current voters, and those of them that did not report or are fenced
 	// UnreachableNodes lists those of the cluster, with or without a replica of this group.
 	UnreachableNodes []string
 	Running          []string          // those of UnreachableNodes that are known to be running
@@ -93,14 +93,29 @@ func (s *Survey) Node(ctx context.Context, node string) (all []status.Status, er
 // Nodes returns the status of the replicas on every reachable node, by node id.
 func (s *Survey) Nodes() map[string][]status.Status { return rpc.CallAll(s.Peers, s.Node) }
 
+// ResponsiveNodes is like [Survey.Nodes], but does not wait for the nodes that are known to be silent.
+func (s *Survey) ResponsiveNodes() map[string][]status.Status {
+	return rpc.CallAll(s.Peers, func(ctx context.Context, node string) ([]status.Status, error) {
+		if s.Peers.Silent(node) {
+			return nil, rpc.ErrUnreachable
+		}
+		return s.Node(ctx, node)
+	})
+}
+
+// ResponsiveGroups is like [Survey.Groups], on the replies of [Survey.ResponsiveNodes].
+func (s *Survey) ResponsiveGroups() []GroupView { return s.groups(s.ResponsiveNodes, noReports) }
+
+func noReports() NodeReports { return nil }
+
 // Groups returns the status and health of all groups. It does not tell a node that is starting from one that is down.
-func (s *Survey) Groups() []GroupView { return s.groups(func() NodeReports { return nil }) }
+func (s *Survey) Groups() []GroupView { return s.groups(s.Nodes, noReports) }
 
 // GroupsAndReports is like [Survey.Groups], but also collects the nodes' reports, which show who is starting.
 func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 	var wg sync.WaitGroup
 	wg.Go(func() { reports = s.reports() })
-	groups = s.groups(func() NodeReports {
+	groups = s.groups(s.Nodes, func() NodeReports {
 		wg.Wait()
 		return reports
 	})
@@ -108,10 +123,10 @@ func (s *Survey) GroupsAndReports() (groups []GroupView, reports NodeReports) {
 }
 
 // groups surveys and assesses all groups. reports is a function so that the caller can collect them concurrently.
-func (s *Survey) groups(reports func() NodeReports) []GroupView {
+func (s *Survey) groups(nodes func() map[string][]status.Status, reports func() NodeReports) []GroupView {
 	state := s.State.Load()
 	began := time.Now()
-	statuses := s.Nodes()
+	statuses := nodes()
 	list := s.assess(state, statuses, reports())
 	// A group seems to be running on nodes that this one cannot reach. But nodes that have just crashed look the same,
 	// because their peers heard from them a moment ago. A second survey tells the two cases apart.
@@ -202,13 +217,13 @@ func (g *GroupView) add(state *system.State, id string, statuses map[string][]st
 // findVoters takes the voters from the most up-to-date replica, whose status it returns, and records which of
 // them are down. During a membership change, they differ from the voters in the metadata.
 func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.Status) (latest status.Status) {
-	here := map[string]bool{}
-	for id, all := range statuses {
+	here := map[string]bool{} // by replica
+	for _, all := range statuses {
 		for _, s := range all {
 			if s.Group != g.Name || len(s.Voters) == 0 {
 				continue
 			}
-			here[id] = true
+			here[s.Replica] = !s.Fenced
 			if s.Term > latest.Term || s.Term == latest.Term && s.LastLog >= latest.LastLog {
 				latest = s
 			}
@@ -217,11 +232,11 @@ func (g *GroupView) findVoters(spec *system.Group, statuses map[string][]status.
 	g.Voters = latest.Voters
 	g.Planned = len(spec.Voters)
 	if len(g.Voters) == 0 {
-		g.Voters = spec.Voters
+		g.Voters, g.DownVoters = spec.Voters, spec.Voters
 	}
-	for _, id := range g.Voters {
-		if !here[id] {
-			g.DownVoters = append(g.DownVoters, id)
+	for _, m := range latest.Members() {
+		if m.Voter && !here[m.Name] {
+			g.DownVoters = append(g.DownVoters, placement.ReplicaNode(m.Name))
 		}
 	}
 	return latest

@@ -77,7 +77,7 @@ func size(bytes int64) string {
 func (s *Survey) CheckNewReplicas(before, after *system.State) error {
 	deadline := time.Now().Add(startGrace)
 	for {
-		err := checkNewReplicas(s.Nodes(), before, after)
+		err := checkNewReplicas(s.ResponsiveNodes(), before, after)
 		if !errors.Is(err, errUnreachable) || time.Now().After(deadline) {
 			return err
 		}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -110,11 +111,24 @@ func (g *GroupView) WhyHidden() string {
 	return ""
 }
 
+// WhyWaiting explains why a group that has a quorum elects no leader, or returns "".
+func (g *GroupView) WhyWaiting() string {
+	waits := func(r Report) bool { return r.Voter && r.AwaitsRegion }
+	if g.Leader != "" || g.Spare() < 0 || !slices.ContainsFunc(g.Replicas, waits) {
+		return ""
+	}
+	return "its region has restarted, and waits for a node of another region, where the cluster may have been recovered " +
+		`meanwhile; check the network, and only if no recovery has run or will run there, "phononctl node proceed"`
+}
+
 // WhyNoLeader explains what to do about a group without a leader. recovery is the advice for the case that its
 // voters are lost.
 func (g *GroupView) WhyNoLeader(recovery string) string {
 	if g.Spare() >= 0 {
-		return "an election is in progress; if this persists, check the network between the nodes"
+		return cmp.Or(g.WhyWaiting(), "an election is in progress; if this persists, check the network between the nodes")
+	}
+	if slices.ContainsFunc(g.Replicas, func(r Report) bool { return r.Voter && r.Fenced }) {
+		return "a recovery has fenced its voters, and has not finished: " + recovery
 	}
 	why := fmt.Sprintf("a quorum of its voters %s must be up; ", strings.Join(g.Voters, ", "))
 	if len(g.Voters) == 1 {

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,7 @@ import (
 func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 	spec := &system.Group{Name: "a", Voters: []string{"a3", "a4", "a5"}}
 	report := func(term uint64, voters ...string) []status.Status {
-		return []status.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters}}
+		return []status.Status{{Group: "b"}, {Group: "a", Term: term, Voters: voters, Replicas: voters}}
 	}
 	for name, tt := range map[string]struct {
 		statuses map[string][]status.Status
@@ -37,12 +38,23 @@ func TestQuorumUsesCurrentVotersDuringMembershipChange(t *testing.T) {
 			spare:    -1,
 			says:     "voters a2, a3 must be up; restart a2 with",
 		},
+		"a learner replaces a voter on its node": {
+			statuses: map[string][]status.Status{
+				"a2": {{Group: "a", Replica: "a2#7", Voters: []string{"a2", "a3"}, Replicas: []string{"a2", "a3", "a2#7"}}},
+			},
+			away:  "a2 a3",
+			spare: -2,
+			says:  "restart a2, a3 with",
+		},
 		"none is known to be left": {
 			away:  "a3 a4 a5",
 			spare: -2,
 			says:  "restart a3, a4, a5 with",
 		},
 	} {
+		for node, all := range tt.statuses {
+			all[len(all)-1].Replica = cmp.Or(all[len(all)-1].Replica, node)
+		}
 		g := &GroupView{Name: "a"}
 		g.findVoters(spec, tt.statuses)
 		if !slices.Equal(g.DownVoters, strings.Fields(tt.away)) || g.Spare() != tt.spare ||

@@ -13,6 +13,7 @@
 //   - features: the highest supported feature level; a node below [feature.Lowest] is rejected
 //   - cluster: the cluster id, if any
 //   - life, epoch: the recovery generation ("born") and the "epoch" of the sender's system state
+//   - waiting: the sender has restarted, and may have missed a recovery
 //   - positions: as in positions.json
 //   - clock: reply: the node's clock reading
 //   - latest: reply: the system state, if the caller's is older
@@ -29,8 +30,8 @@
 // These JSON files in the data directory record a node's membership:
 //
 //   - node.json: "node", "region", "seat" (the member identity: 32 random hex digits per directory), "incarnation"
-//     (counts starts), "groups" and "dropped" (directories of current and removed replicas), "promise" (the longest
-//     lease that its replicas may have granted)
+//     (counts starts), "groups" and "dropped" (directories of current and removed replicas), "fenced" (those
+//     current ones that a recovery has fenced), "promise" (the longest lease that its replicas may have granted)
 //   - cluster.json: the genesis: "state", the system state at bootstrap or join; "seed", the two secret hash seeds; for
 //     a joined node, its replicas' "numbers"
 //   - nodes.json: the address book: "version" 1, and "members" with "id", "region", "cluster_addr", "resp_addr",

@@ -32,6 +32,8 @@ type hello struct {
 	// older version, which may have missed a group's recovery.
 	system.Version
 	Latest *system.State `json:"latest,omitempty"`
+	// Waiting is the sender's [Membership.AwaitsRegion].
+	Waiting bool `json:"waiting,omitempty"`
 	// Positions holds the last known Raft log positions and votes of each node, by member identity.
 	Positions map[string]nodePosition `json:"positions,omitempty"`
 	// Clock is the replying node's clock reading, set only in replies.
@@ -153,6 +155,7 @@ func (m *Membership) hello() hello {
 		Node:      m.Self(),
 		Settings:  m.bootstrapSettings(),
 		Features:  feature.Highest,
+		Waiting:   m.AwaitsRegion(),
 		Positions: m.Positions.all(),
 	}
 	if g := m.Genesis.Load(); g != nil {

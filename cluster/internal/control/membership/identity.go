@@ -33,6 +33,8 @@ type Identity struct {
 	LeaseGrant int64 `json:"promise,omitempty"`
 	// Dropped lists the directories of removed replicas.
 	Dropped []string `json:"dropped,omitempty"`
+	// Fenced lists those of Groups that must never again take part in their groups.
+	Fenced []string `json:"fenced,omitempty"`
 	// MixedLogStores is set if new replicas of the system group use raft-boltdb, and all others raft-wal.
 	MixedLogStores bool `json:"mixed_log_stores,omitempty"`
 }
@@ -47,7 +49,15 @@ func (id *Identity) Add(dir string) {
 // Drop records that the replica in dir must never be opened again.
 func (id *Identity) Drop(dir string) {
 	id.Groups = slices.DeleteFunc(id.Groups, func(g string) bool { return g == dir })
+	id.Fenced = slices.DeleteFunc(id.Fenced, func(g string) bool { return g == dir })
 	id.Dropped = append(id.Dropped, dir)
+}
+
+// Fence records that the replica in dir is fenced.
+func (id *Identity) Fence(dir string) {
+	if !slices.Contains(id.Fenced, dir) {
+		id.Fenced = append(id.Fenced, dir)
+	}
 }
 
 // IdentityFile is the name of the file that stores the [Identity].

@@ -56,6 +56,8 @@ type Membership struct {
 	Rejections atomic.Pointer[map[string]string]
 	// Genesis is the cluster's bootstrap record, or nil until the node has joined.
 	Genesis atomic.Pointer[Genesis]
+
+	proceeds atomic.Bool // see [Membership.AwaitsRegion]
 }
 
 // Self returns this node's current record.

@@ -32,15 +32,19 @@ func (m *Membership) onHello(h hello) {
 	if err := m.Positions.merge(h.Node.ID, h.Positions); err != nil {
 		m.Fatal(err)
 	}
+	m.meet(h)
 }
 
 // ExchangeAllPositions asks all other nodes concurrently for the last position that this node reported to them,
 // and waits for their replies.
-func (m *Membership) ExchangeAllPositions(g *Genesis) {
+func (m *Membership) ExchangeAllPositions(g *Genesis) { m.greetPeers(&g.State) }
+
+// greetPeers exchanges hellos with all other nodes concurrently.
+func (m *Membership) greetPeers(s *system.State) {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, exchangeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, addr := range m.peerAddrs(&g.State) {
+	for _, addr := range m.peerAddrs(s) {
 		wg.Go(func() { _, _ = m.Greet(ctx, addr) })
 	}
 	wg.Wait()

@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,10 +9,10 @@ import (
 	"strconv"
 	"time"
 
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
-	"phonond/cluster/internal/group"
-	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
 )
@@ -21,147 +20,125 @@ import (
 // This file recovers a group that has permanently lost quorum. The group restarts from a surviving replica in a
 // new recovery generation: see system.Group.RecoveryGen.
 
-// logEnd describes the last entry in a replica's log.
-type logEnd struct {
-	Replica  string         `json:"replica"`
-	Position group.Position `json:"position"`
-	Wall     int64          `json:"wall"` // when the last entry was created, in Unix ms
-}
-
-// Survivor is a replica that a group could be recovered from.
-type Survivor struct {
-	Node string
-	logEnd
-}
-
-// survivors queries all nodes for their replicas of a group. It returns the replicas, most up-to-date first,
-// and the unreachable nodes. It returns an error if there is no replica.
-func (m *Membership) survivors(name string) (list []Survivor, unreachable []string, err error) {
-	replies := rpc.CallAll(m.Peers, func(ctx context.Context, node string) (e logEnd, err error) {
-		out, err := m.Peers.Call(ctx, node, "end", []byte(name))
-		if err != nil {
-			return e, err
-		}
-		return e, json.Unmarshal(out, &e)
-	})
-
-	state := m.State.Load()
-	for _, node := range state.Nodes {
-		e, ok := replies[node.ID]
-		switch {
-		case !ok:
-			unreachable = append(unreachable, node.ID)
-		case e.Position.Index == 0: // no replica, or an empty one
-		case !metadata.ReplicaOutdated(state, name, e.Replica):
-			list = append(list, Survivor{Node: node.ID, logEnd: e})
-		}
-	}
-	if len(list) == 0 {
-		return nil, nil, fmt.Errorf("no reachable node has a replica of group %s. If it was just recovered, wait a few seconds; otherwise start a node that had one, or restore a backup",
-			name)
-	}
-	slices.SortStableFunc(list, func(a, b Survivor) int {
-		return -cmp.Or(cmp.Compare(a.Position.Term, b.Position.Term), cmp.Compare(a.Position.Index, b.Position.Index))
-	})
-	return list, unreachable, nil
-}
-
-// handleLogEnd handles the "end" RPC. The reply is a zero logEnd if this node has no replica of the group.
-func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
-	g := m.Groups.All()[string(name)]
-	if g == nil {
-		return json.Marshal(logEnd{})
-	}
-	at, wall, err := g.LogEnd()
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(logEnd{Replica: g.Replica(), Position: at, Wall: wall})
-}
-
-// checkRecoverable returns an error if a group needs no recovery. The result first names another group that
-// must be recovered before it; if strict is set, that is an error too.
-func (m *Membership) checkRecoverable(name string, strict bool) (first string, err error) {
-	for _, g := range m.Survey.Groups() {
-		switch {
-		case g.Name == name && g.Leader != "":
-			return "", fmt.Errorf("group %s has a leader: there is nothing to recover", name)
-		case (g.Name == name || g.Name == placement.System) && g.WhyHidden() != "":
-			return "", fmt.Errorf("group %s may be serving: %s; repair the network instead, or use another node",
-				g.Name, g.WhyHidden())
-		case g.Name == name && g.Spare() >= 0:
-			return "", fmt.Errorf("group %s has a quorum and will elect a leader: there is nothing to recover", name)
-		// The cases after this one concern a system group without a leader. It must have one to record the recovery of
-		// any other group.
-		case g.Name != placement.System || g.Leader != "":
-		case g.Spare() >= 0:
-			return "", errors.New("the system group is about to elect a leader: try again in a few seconds")
-		case name != g.Name && strict:
-			return "", errors.New("the system group has no leader either: recover it first")
-		case name != g.Name:
-			first = g.Name
-		}
-	}
-	return first, nil
-}
-
-// Recoverable returns the replicas that a group could be recovered from, best first, and the unreachable nodes.
-// first names a group that must be recovered before this one, or is "".
-func (m *Membership) Recoverable(name string) (list []Survivor, unreachable []string, first string, err error) {
-	if first, err = m.checkRecoverable(name, false); err != nil {
-		return nil, nil, "", err
-	}
-	list, unreachable, err = m.survivors(name)
-	return list, unreachable, first, err
-}
-
-// Recover recovers a group from the replica that an operator has confirmed, which must still be the best one.
-func (m *Membership) Recover(name, from string) error {
+// Recover recovers a group without a loss, if it can prove that. Otherwise it fails if lossless is set, and else
+// recovers the group from the replica that an operator has confirmed, which must still be the best one.
+func (m *Membership) Recover(name, from string, lossless bool) error {
 	if metadata.ReplicaOutdated(m.State.Load(), name, from) {
 		return outdated(name)
 	}
-	if _, err := m.checkRecoverable(name, true); err != nil {
+	// A proof needs nothing from the nodes that are known to be silent, so it does not wait for them.
+	responsive := func(node string) bool { return !m.Peers.Silent(node) }
+	if p := m.survivors(name, responsive); p.Lossless {
+		if err := checkTurn(m.Survey.ResponsiveGroups(), name); err != nil {
+			return err
+		}
+		p, err := m.fence(p)
+		if err != nil {
+			return err
+		}
+		return m.record(p)
+	}
+
+	views, plans := m.survey(name)
+	p := plans[name]
+	if err := checkTurn(views, name); err != nil {
 		return err
 	}
-	list, unreachable, err := m.survivors(name)
-	if err != nil {
+	if err := checkSurvivors(name, p); err != nil {
 		return err
 	}
-	best := list[0]
-	if best.Replica != from {
+	switch best := p.Survivors[0]; {
+	case lossless:
+		return fmt.Errorf("the recovery of group %s can no longer prove that it loses nothing, so nothing was changed: run the command again",
+			name)
+	case best.Replica != from:
 		return fmt.Errorf("replica %s of node %s has later entries than %s, or the group was just recovered: run the command again",
 			best.Replica, best.Node, from)
 	}
-	up := slices.DeleteFunc(m.State.Load().NodeIDs(), func(id string) bool { return slices.Contains(unreachable, id) })
-	return m.recoverFrom(name, best, up)
+	p.Lossless = false // nothing is fenced
+	return m.record(p)
+}
+
+// checkTurn returns an error unless a group is the next to be recovered.
+func checkTurn(views []health.GroupView, name string) error {
+	first, err := checkRecoverable(views, name)
+	if first != "" {
+		return errors.New("the system group has no leader either: recover it first")
+	}
+	return err
 }
 
 func outdated(name string) error {
 	return fmt.Errorf("%w: another operator has just recovered group %s", metadata.ErrRejected, name)
 }
 
-// recoverTimeout bounds the metadata change that records a recovery.
+// Fence asks a node to fence its replica of a group.
+type Fence struct {
+	Group   string `json:"group"`
+	Replica string `json:"replica"`
+}
+
+// recoverTimeout bounds each step of a recovery.
 const recoverTimeout = 10 * time.Second
 
-// recoverFrom records the recovery in the metadata or, for the system group, has the survivor's node perform
-// it.
-func (m *Membership) recoverFrom(name string, from Survivor, up []string) error {
+// fence fences the survivors of a lossless plan, and returns the plan that follows from their logs afterwards. Until
+// then, a link that returns could let the old generation commit more.
+func (m *Membership) fence(p RecoveryPlan) (RecoveryPlan, error) {
+	errs := tasks.Map(p.Survivors, func(s Survivor) error {
+		if err := m.act(s.Node, "fence", Fence{Group: p.Group, Replica: s.Replica}); err != nil {
+			return fmt.Errorf("node %s did not fence its replica (%v)", s.Node, err)
+		}
+		return nil
+	})
+	if err := errors.Join(errs...); err != nil {
+		return p, fmt.Errorf("group %s was not recovered, because %w: run the command again, after stopping a node that keeps failing",
+			p.Group, err)
+	}
+
+	after := m.survivors(p.Group, func(node string) bool { return !slices.Contains(p.Unreachable, node) })
+	unfenced := func(s Survivor) bool {
+		return !slices.ContainsFunc(p.Survivors, func(fenced Survivor) bool { return fenced.Replica == s.Replica })
+	}
+	if !after.Lossless || slices.ContainsFunc(after.Survivors, unfenced) {
+		return p, fmt.Errorf("group %s was not recovered, because its replicas have just changed: run the command again", p.Group)
+	}
+	return after, nil
+}
+
+// record records a recovery in the metadata or, for the system group, has the survivor's node perform it.
+func (m *Membership) record(p RecoveryPlan) error {
 	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, recoverTimeout)
 	defer cancel()
-	if name != placement.System {
-		_, err := m.State.Change(ctx, func(s *system.State) error {
-			if metadata.ReplicaOutdated(s, name, from.Replica) {
-				return outdated(name)
-			}
-			return metadata.RecoverGroup(s, name, from.Replica, up, m.Config.Mirror.Has)
-		})
+	r := p.Decision(m.State.Load())
+	if p.Group == placement.System {
+		err := m.act(p.Survivors[0].Node, "rescue", SystemRecovery{r})
+		if err == nil {
+			_ = m.State.Ping(ctx, p.Group) // the next group's recovery needs its leader, and says so if there is none
+		}
 		return err
 	}
-	in, err := json.Marshal(SystemRecovery{Replica: from.Replica, Up: up})
+
+	s, err := m.State.Change(ctx, func(s *system.State) error {
+		if metadata.ReplicaOutdated(s, p.Group, r.Replica) {
+			return outdated(p.Group)
+		}
+		return metadata.RecoverGroup(s, p.Group, r, m.Config.Mirror.Has)
+	})
+	if err == nil { // the survivor's node would otherwise learn of it only at its next poll
+		m.Tasks.Go(func() { m.State.AwaitResponsive(m.Tasks.Ctx, s.Epoch) })
+	}
+	return err
+}
+
+// act calls a handler that rpc.Action has made on a node.
+func (m *Membership) act(node, method string, arg any) error {
+	ctx, cancel := context.WithTimeout(m.Tasks.Ctx, recoverTimeout)
+	defer cancel()
+	in, err := json.Marshal(arg)
 	if err != nil {
 		return err
 	}
-	out, err := m.Peers.CallOnce(ctx, from.Node, "rescue", in)
+	out, err := m.Peers.CallOnce(ctx, node, method, in)
 	if err == nil && len(out) > 0 { // a reply that is not empty is the text of an error
 		err = errors.New(string(out))
 	}
@@ -170,10 +147,7 @@ func (m *Membership) recoverFrom(name string, from Survivor, up []string) error 
 
 // SystemRecovery asks a node to recover the system group from its local replica. Without a quorum the decision
 // cannot be logged beforehand, so it becomes the first change in the recovered group.
-type SystemRecovery struct {
-	Replica string   `json:"replica"`
-	Up      []string `json:"up"`
-}
+type SystemRecovery struct{ metadata.Recovery }
 
 // Plan returns the metadata of the recovered system group, and the command that stores it. The argument replica
 // is the encoded metadata in the surviving replica, and known is the copy that its node has cached.
@@ -183,7 +157,7 @@ func (r *SystemRecovery) Plan(
 	next, last, err := latestOf(replica, known)
 	if err == nil {
 		metadata.RaiseToLowest(next)
-		err = metadata.RecoverGroup(next, placement.System, r.Replica, r.Up, mirrors)
+		err = metadata.RecoverGroup(next, placement.System, r.Recovery, mirrors)
 	}
 	if err != nil {
 		return nil, nil, err

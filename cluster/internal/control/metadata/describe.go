@@ -14,6 +14,9 @@ import (
 func AddedWarnings(before, after *system.State, mirrors HasMirror) (list []string) {
 	old := ResilienceWarnings(before, mirrors)
 	list = slices.DeleteFunc(ResilienceWarnings(after, mirrors), func(w string) bool { return slices.Contains(old, w) })
+	if before.Goal == after.Goal && Paired(after) && !Paired(before) {
+		list = append(list, `the loss of a region would stop all groups until "phononctl recover"`)
+	}
 	return append(list, lostWithDead(before, after)...)
 }
 
@@ -25,6 +28,17 @@ func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
 			strings.Join(recovered, ", "))
 	}
 	return warnings
+}
+
+// RegionLoss is [placement.Placement.RegionLoss] for a running cluster. voters holds the nodes that vote in each group.
+func RegionLoss(s *system.State, voters map[string][]string) string {
+	list := groups(s)
+	for i, g := range list {
+		list[i].Voters, list[i].Learners = voters[g.Name], slices.Concat(g.Voters, g.Learners)
+	}
+	nodes := PlacementNodes(s.Nodes, s.Witnesses, func(string) bool { return false })
+	p := placement.Existing(nodes, s.Homes(), placement.Goal(s.Goal), list)
+	return p.RegionLoss(func(group string) bool { return ownsKeys(s, group) })
 }
 
 // SoleCopiers returns the nodes whose failure would stall a mirror. [ResilienceWarnings] includes them.

@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
+	"phonond/redisproto/feature"
 )
 
 // The functions in this file edit the plan: the voters and learners that the metadata assigns to each group. The
@@ -131,9 +132,7 @@ func adopt(s *system.State, g *system.Group, now Members) {
 		for _, name := range names {
 			node := placement.ReplicaNode(name)
 			number := placement.ReplicaNumber(name)
-			// The high bits of an incarnation hold the value of LastNumber when the node's data directory joined: see
-			// firstIncarnation. A replica with a lower number was in an earlier directory.
-			if n := s.Node(node); n == nil || number < n.Incarnation>>incarnationBits {
+			if s.Node(node) == nil || ReplicaWiped(s, name) {
 				continue
 			}
 			list = append(list, node)
@@ -147,7 +146,14 @@ func adopt(s *system.State, g *system.Group, now Members) {
 	g.Learners = nodes(now.Learners)
 }
 
-// RenumberReplica assigns a new number to a replica whose node has deleted its data.
+// ReplicaWiped reports whether a replica was in an earlier data directory of its node. The high bits of an incarnation
+// hold the value of LastNumber when the current directory joined: see firstIncarnation.
+func ReplicaWiped(s *system.State, name string) bool {
+	n := s.Node(placement.ReplicaNode(name))
+	return n != nil && placement.ReplicaNumber(name) < n.Incarnation>>incarnationBits
+}
+
+// RenumberReplica assigns a new number to a replica that can no longer be used, so that its node opens an empty one.
 func RenumberReplica(s *system.State, group, name string) error {
 	g := s.Group(group)
 	node := placement.ReplicaNode(name)
@@ -225,6 +231,8 @@ func planWith(s *system.State, h placement.Health, mirrors HasMirror, fromScratc
 		return err
 	case err != nil:
 		return reject("%v", err)
+	case Paired(s) && s.Features < feature.Proofs:
+		return reject("the goal region in only two regions needs the newest release on all nodes: finish the upgrade first")
 	}
 
 	s.Groups = slices.Clone(s.Groups)
@@ -234,6 +242,18 @@ func planWith(s *system.State, h placement.Health, mirrors HasMirror, fromScratc
 		}
 	}
 	return nil
+}
+
+// Paired reports whether the cluster has the survival goal region, and nodes in only two regions: see
+// [placement.PairedVoters].
+func Paired(s *system.State) bool {
+	regions := map[string]bool{}
+	for _, n := range s.Nodes {
+		if !n.Leaving {
+			regions[n.Region] = true
+		}
+	}
+	return s.Goal == string(placement.GoalRegion) && len(regions) == 2
 }
 
 func stayingNodes(s *system.State) []system.Node {

@@ -185,10 +185,10 @@ func TestReplicasMoveBackAsNodesReturnAfterQuorumLoss(t *testing.T) {
 		system, group string // the nodes of groups system and a after the change
 	}{
 		{"region a is lost", func() error {
-			return RecoverGroup(s, "system", "b1", []string{"b1", "b2"}, noMirrors)
+			return RecoverGroup(s, "system", Recovery{Replica: "b1", Up: []string{"b1", "b2"}}, noMirrors)
 		}, "b1 b2 / ", "a1 a2 b2 / "},
 		{"and its group recovered", func() error {
-			return RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors)
+			return RecoverGroup(s, "a", Recovery{Replica: "b2", Up: []string{"b1", "b2"}}, noMirrors)
 		}, "b1 b2 / ", "b1 b2 / "},
 		{"one node is back, another away", func() error {
 			return ReplanRecovered(s, []string{"a2", "b1"}, noMirrors)
@@ -217,7 +217,7 @@ func TestReplicasMoveBackAsNodesReturnAfterQuorumLoss(t *testing.T) {
 // The node whose replica a group was recovered from keeps that replica, even if the node is told to leave.
 func TestLeavingNodeKeepsReplicaThatGroupWasRecoveredFrom(t *testing.T) {
 	s := newState(t, "a1", "a2", "b1", "b2")
-	if err := errors.Join(RecoverGroup(s, "a", "b2", []string{"b1", "b2"}, noMirrors), StartLeave(s, "b2", noMirrors)); err != nil {
+	if err := errors.Join(RecoverGroup(s, "a", Recovery{Replica: "b2", Up: []string{"b1", "b2"}}, noMirrors), StartLeave(s, "b2", noMirrors)); err != nil {
 		t.Fatal(err)
 	}
 	mustBeValid(t, s)

@@ -12,10 +12,17 @@ import (
 // collisions with the old system group, which may still be assigning numbers behind a partition.
 const skippedNumbers = 1 << 20
 
-// RecoverGroup plans the restart of a group that has permanently lost quorum, as a new recovery generation. The
-// group restarts from the replica named by from, on the nodes listed in up. The other nodes get new replicas
-// when they return: see [ReplanRecovered].
-func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMirror) error {
+// Recovery is the decision to recover a group.
+type Recovery struct {
+	Replica  string   `json:"replica"`            // the replica from which the group restarts
+	Up       []string `json:"up"`                 // the nodes on which it does
+	Lossless bool     `json:"lossless,omitempty"` // see [system.Group.Lossless]
+}
+
+// RecoverGroup plans the restart of a group that has permanently lost quorum, as a new recovery generation. The nodes
+// that are not up get new replicas when they return: see [ReplanRecovered].
+func RecoverGroup(s *system.State, name string, r Recovery, mirrors HasMirror) error {
+	from, up := r.Replica, r.Up
 	g := s.Group(name)
 	if g == nil {
 		return reject("there is no group %s", name)
@@ -54,6 +61,7 @@ func RecoverGroup(s *system.State, name, from string, up []string, mirrors HasMi
 	// number predates the recovery: see [ReplicaOutdated].
 	g.RecoveryGen = s.LastNumber + 1
 	g.RecoveredFrom = from
+	g.Lossless = r.Lossless
 	for _, node := range g.Replicas() {
 		number(s, g, node)
 	}
@@ -71,6 +79,7 @@ func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	if RecoveryComplete(s, up) {
 		for _, name := range recovered {
 			s.Group(name).RecoveredFrom = ""
+			s.Group(name).Lossless = false
 		}
 		return plan(s, mirrors, recovered...)
 	}

@@ -72,7 +72,7 @@ func TestRegionChangesUpdatePreferredLeaderRegions(t *testing.T) {
 		{SetPrimary(s, "c", noMirrors), "region c is already the primary region"},
 		{MakeWitness(s, "a", noMirrors), "region a is already a witness region"},
 		{SetSurvivalGoal(s, "zone", noMirrors), `unknown survival goal "zone"`},
-		{SetSurvivalGoal(newState(t, "a1", "b1"), "region", noMirrors), "add nodes in a third region, or in a witness region"},
+		{SetSurvivalGoal(newState(t, "a1", "b1"), "region", noMirrors), "add 1 in a and 1 in b"},
 	} {
 		if strings.Contains(tt.err.Error(), "phononctl survive") {
 			t.Errorf("error %q suggests the survival goal that is already set", tt.err)

@@ -154,6 +154,10 @@ func checkGoal(t *testing.T, name string, s *system.State) {
 	}
 	for _, g := range s.Groups {
 		switch now := tolerance(s, &g, dead); {
+		case Paired(s): // it rather spares no node than lets one region acknowledge writes
+			if placement.QuorumRegion(g.Voters, func(id string) string { return s.Node(id).Region }) != "" {
+				t.Fatalf("%s, %v dead: group %s has %s, and a quorum in one region", name, dead, g.Name, roles(&g))
+			}
 		case now.Nodes == 0 && len(s.Nodes)-len(dead) >= 3:
 			t.Fatalf("%s, %v dead: group %s has %s, and no node to spare", name, dead, g.Name, roles(&g))
 		case s.Goal == "region" && len(regions) >= 3 && len(now.Fatal) > 0:
@@ -452,7 +456,7 @@ func TestLeaveThatReliesOnDeadNodeIsWarnedOf(t *testing.T) {
 func TestRecoveryDoesNotWaitForNodeThatWasDeadBefore(t *testing.T) {
 	s := shaped(t, placement.GoalNode, 3, 2)
 	mustMarkDead(t, s, "b2")
-	if err := RecoverGroup(s, "a", "b1", []string{"a3", "b1"}, noMirrors); err != nil {
+	if err := RecoverGroup(s, "a", Recovery{Replica: "b1", Up: []string{"a3", "b1"}}, noMirrors); err != nil {
 		t.Fatal(err)
 	}
 	for _, up := range [][]string{{"a2", "a3", "b1"}, {"a1", "a2", "a3", "b1"}} {

@@ -59,6 +59,9 @@ func (c *changer) check(l *Leader, g *group.Group) {
 	if !c.led || metadata.MembersMatch(l.State.Load(), g.Name(), g.Configuration()) {
 		c.waits = ""
 		g.SetChangeBlocker("")
+		if c.led {
+			l.endChanges(g)
+		}
 		return
 	}
 	if !led {
@@ -67,11 +70,13 @@ func (c *changer) check(l *Leader, g *group.Group) {
 	step, err := l.changeMember(g, since)
 	for err == nil && step.Action != "" {
 		l.Log.Info("changed group membership", "group", g.Name(), "step", step.Action, "replica", step.Name)
-		if step.Action == placement.Add || !hasEvenVoters(g) {
+		if step.Action == placement.Add || !l.betweenVotes(g) {
 			break
 		}
-		// Take the next step at once, because an even number of voters may not survive the loss of a region.
 		step, err = l.changeMember(g, since)
+	}
+	if err == nil {
+		l.endChanges(g)
 	}
 	switch {
 	case err != nil:
@@ -91,8 +96,17 @@ func (c *changer) check(l *Leader, g *group.Group) {
 	}
 }
 
-func hasEvenVoters(g *group.Group) bool {
-	return len(slices.DeleteFunc(g.Configuration(), func(m status.Member) bool { return !m.Voter }))%2 == 0
+// betweenVotes reports whether a group has one voter more or less than a placement gives it. It may then not survive
+// the loss of a region, so the next step must follow at once.
+func (l *Leader) betweenVotes(g *group.Group) bool {
+	voters, _ := g.Electorate()
+	return len(voters)%2 != len(l.State.Voters(g.Name()))%2
+}
+
+func (l *Leader) endChanges(g *group.Group) {
+	if err := g.EndMembershipChanges(); err != nil && !errors.Is(err, group.ErrTransferring) {
+		l.Log.Warn("failed to record the end of a membership change", "group", g.Name(), "error", err)
+	}
 }
 
 // changeMember takes the next step of a membership change. It reads the latest metadata, because a stale copy
@@ -118,6 +132,11 @@ func (l *Leader) changeMember(g *group.Group, since uint64) (step placement.Step
 	rank := func(m status.Member) int { return slices.Index(dead, placement.ReplicaNode(m.Name)) }
 	slices.SortStableFunc(members, func(a, b status.Member) int { return rank(b) - rank(a) })
 	deadVoters := recheckDead(members, dead, g.Peers(), since, time.Since(began))
+	for _, m := range members {
+		if metadata.ReplicaWiped(s, m.Name) {
+			deadVoters.Wiped = append(deadVoters.Wiped, m.Name)
+		}
+	}
 	step = placement.NextStep(g.Replica(), members, voters, learners, deadVoters)
 	if step.Action == "" {
 		return step, nil

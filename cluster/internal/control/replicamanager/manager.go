@@ -66,6 +66,7 @@ type Manager struct {
 	identity   membership.Identity // as on disk: see [Manager.changeIdentity]
 	saveFailed bool                // the file may hold a change that identity lacks
 	set        atomic.Pointer[replicaSet]
+	retired    chan struct{} // wakes [Manager.Run], because a recovered group may be waiting for this node
 }
 
 // replicaSet holds the open replicas by group name. It is immutable, so readers need no lock: see [Manager.update].
@@ -84,6 +85,7 @@ func NewManager(cfg Config, id membership.Identity) *Manager {
 		identity:   id,
 		priorGrant: time.Duration(id.LeaseGrant) * time.Millisecond,
 		started:    cfg.Uptime(),
+		retired:    make(chan struct{}, 1),
 	}
 	m.set.Store(&replicaSet{active: map[string]*group.Group{}, retired: map[string]*group.Group{}})
 	return m
@@ -184,6 +186,8 @@ func (m *Manager) open(g *membership.Genesis, spec system.Group, number uint64) 
 		Servers:       bootstrapServers(spec, name),
 		CheckPosition: func(found group.Position) error { return m.Membership.Positions.Admit(dir, found) },
 		Timing:        m.Timing(spec.Home),
+		Fenced:        slices.Contains(m.identity.Fenced, dir),
+		AwaitsRegion:  m.Membership.AwaitsRegion,
 		Fatal:         m.Fatal,
 		Log:           m.Log,
 	}
@@ -256,6 +260,7 @@ func (m *Manager) changeIdentity(change func(*membership.Identity)) error {
 	next := m.identity
 	next.Groups = slices.Clone(next.Groups)
 	next.Dropped = slices.Clone(next.Dropped)
+	next.Fenced = slices.Clone(next.Fenced)
 	change(&next)
 	err := next.Save(m.Settings.DataDir)
 	m.saveFailed = err != nil

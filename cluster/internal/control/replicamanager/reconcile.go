@@ -25,11 +25,18 @@ const reconcileInterval = time.Second
 // until the node stops.
 func (m *Manager) Run() {
 	removedAt := map[string]time.Time{} // when the leader first reported the local replica as removed, by group
-	for m.Tasks.Pause(reconcileInterval, false) {
+	for {
+		select {
+		case <-m.Tasks.Ctx.Done():
+			return
+		case <-m.retired:
+		case <-time.After(reconcileInterval):
+		}
 		m.RetireOutdated(m.State.Load())
 		m.undoFailedSave()
 		if m.matches(m.State.Load()) {
 			clear(removedAt)
+			m.replaceFenced()
 			m.deleteDropped()
 			continue
 		}

@@ -11,6 +11,8 @@ import (
 	"phonond/cluster/internal/group"
 	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
+	"phonond/cluster/internal/tasks"
+	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/system"
 	"phonond/redisproto/command"
@@ -43,12 +45,43 @@ func (m *Manager) retire(g *group.Group) {
 		m.Probes.Reset()
 		g.Isolate() // disconnect the replica, or an old leader that is unaware of the recovery could still reach quorum
 		m.stopMirroring(g)
+		tasks.Wake(m.retired)
 	}
 }
 
 // Handlers returns the RPC handlers of this package by method name.
 func (m *Manager) Handlers() map[string]rpc.Handler {
-	return map[string]rpc.Handler{"rescue": rpc.Action(m.recoverSystem)}
+	return map[string]rpc.Handler{"fence": rpc.Action(m.fence), "rescue": rpc.Action(m.recoverSystem)}
+}
+
+// fence durably takes a local replica out of its group: see [group.Group.Fence].
+func (m *Manager) fence(q membership.Fence) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	g := m.Groups()[q.Group]
+	if g == nil || g.Replica() != q.Replica {
+		return errors.New("the replica was just replaced")
+	}
+	if err := m.changeIdentity(func(id *membership.Identity) { id.Fence(placement.ReplicaDir(q.Group, q.Replica)) }); err != nil {
+		return err
+	}
+	m.Log.Info("fencing a replica for the recovery of its group", "group", q.Group, "replica", q.Replica)
+	return g.Fence()
+}
+
+// replaceFenced asks for a new replica in place of a fenced one whose group has a leader after all, because the recovery
+// was interrupted and the lost nodes have returned. The fence is never lifted: that recovery may yet rely on it.
+func (m *Manager) replaceFenced() {
+	for name, g := range m.Groups() {
+		if !g.Fenced() || !status.Leaders(m.Survey.ResponsiveNodes())[name].Serving {
+			continue
+		}
+		if _, err := m.State.Change(m.Tasks.Ctx, func(s *system.State) error {
+			return metadata.RenumberReplica(s, name, g.Replica())
+		}); err != nil {
+			m.Log.Warn("failed to replace a fenced replica", "group", name, "error", err)
+		}
+	}
 }
 
 // recoverSystem recovers the system group from the local replica.
@@ -123,8 +156,11 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 	if name == placement.System {
 		return facts, nil
 	}
-	facts.Known = m.Survey.LastToken()
 	s := m.State.Load()
+	facts.Lossless = s.Group(name).Lossless
+	if !facts.Lossless {
+		facts.Known = m.Survey.LastToken()
+	}
 	facts.Wall = time.Now().UnixMilli()
 	facts.Generation = s.Group(name).RecoveryGen
 	facts.Migration, err = migration.Latest(s)

@@ -58,6 +58,8 @@ type TermsConfig struct {
 	FeatureLevel func() int
 	// Reports receives the free disk space of the replicas that a new leader polls.
 	Reports SpaceReports
+	// Barred reports whether the replica must not serve, even if raft has made it the leader.
+	Barred func() bool
 }
 
 // Terms begins a [Period] once raft has made this replica the leader.
@@ -85,7 +87,7 @@ func (t *Terms) RaftChanged(leads bool) {
 // Begin tries to begin a period, in the background. It does nothing while another attempt is in progress, so the
 // caller must retry for as long as raft reports this replica as the leader and there is no period.
 func (t *Terms) Begin() {
-	if t.beginning.Swap(true) {
+	if t.cfg.Barred() || t.beginning.Swap(true) {
 		return
 	}
 	t.cfg.Tasks.Go(func() {
@@ -96,9 +98,9 @@ func (t *Terms) Begin() {
 		}
 
 		t.cfg.Lead.Begin(p)
-		// A failure of the replica, or the loss of the leadership, ends the current period. If either happened just
-		// before p became current, it found nothing to end, so p must be ended here.
-		if t.cfg.State.Failed() || !t.leads(p.Term) {
+		// A failure of the replica, a fence, or the loss of the leadership ends the current period. If that happened
+		// just before p became current, it found nothing to end, so p must be ended here.
+		if t.cfg.State.Failed() || t.cfg.Barred() || !t.leads(p.Term) {
 			t.cfg.Lead.End(p)
 			return
 		}

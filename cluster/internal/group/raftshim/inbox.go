@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -41,6 +42,7 @@ type inbox struct {
 	pendingNotice *entryID      // the leader's latest commit index, if raft has yet to receive it; else nil
 	stop          chan struct{}
 	stopped       chan struct{}
+	closing       sync.Once
 }
 
 // entryID identifies an entry. By Log Matching, it also identifies the whole log up to that entry.
@@ -154,9 +156,9 @@ func (b *inbox) campaign() {
 	tasks.Wake(b.campaigns)
 }
 
-// close stops run. Raft must already be shut down.
+// close stops run, and waits for the response to a message that raft is handling. It is idempotent.
 func (b *inbox) close() {
-	close(b.stop)
+	b.closing.Do(func() { close(b.stop) })
 	<-b.stopped
 }
 

@@ -13,9 +13,10 @@ import (
 // leaseGrants tracks a voter's lease grants: promises to the leader to neither grant nor request votes for a
 // while. They let the leader serve reads without contacting a quorum.
 type leaseGrants struct {
-	uptime func() time.Duration
-	mu     sync.Mutex
-	until  time.Duration
+	uptime   func() time.Duration
+	abstains func() bool // see [Config.Abstains], which has the effect of a grant
+	mu       sync.Mutex
+	until    time.Duration
 	// voting is true while raft handles a vote request. Raft may report its old term during that time and still
 	// grant the vote.
 	voting bool
@@ -34,6 +35,9 @@ func (p *leaseGrants) grant(d time.Duration) time.Duration {
 
 // tryVote calls f, in which raft may vote, unless a lease grant is in force. It reports whether it called f.
 func (p *leaseGrants) tryVote(f func()) (allowed bool) {
+	if p.abstaining() {
+		return false
+	}
 	p.mu.Lock()
 	p.voting = p.uptime() >= p.until
 	allowed = p.voting
@@ -50,7 +54,15 @@ func (p *leaseGrants) tryVote(f func()) (allowed bool) {
 // errLeaseGranted fails raft's vote requests while a lease grant is in force.
 var errLeaseGranted = errors.New("cannot campaign while a lease grant is in force")
 
+// errAbstains fails them while the replica abstains.
+var errAbstains = errors.New("cannot campaign before this node has met another region")
+
+func (p *leaseGrants) abstaining() bool { return p.abstains != nil && p.abstains() }
+
 func (p *leaseGrants) checkExpired() error {
+	if p.abstaining() {
+		return errAbstains
+	}
 	if p.remaining() > 0 {
 		return errLeaseGranted
 	}

@@ -49,6 +49,11 @@ type Config struct {
 	// CheckPosition, if not nil, can veto [Raft.Start] before anything is written.
 	CheckPosition func(Position) error
 
+	// Fenced starts the replica as [Raft.Fence] leaves it.
+	Fenced bool
+	// Abstains, if not nil, reports whether the replica must neither vote nor campaign at present.
+	Abstains func() bool
+
 	// Uptime is the clock that times the replica's promises not to vote (lease grants). PriorGrant is the
 	// longest such promise that it may have made before it was restarted.
 	Uptime     func() time.Duration
@@ -84,7 +89,8 @@ type Raft struct {
 // New wraps the storage. Construction is separate from [Raft.Start] because the library calls the
 // state machine, which needs the Raft, before its own constructor returns.
 func New(cfg Config) *Raft {
-	r := &Raft{cfg: cfg, grants: leaseGrants{uptime: cfg.Uptime}, hangups: make(chan struct{}, 1)}
+	r := &Raft{cfg: cfg, hangups: make(chan struct{}, 1)}
+	r.grants = leaseGrants{uptime: cfg.Uptime, abstains: cfg.Abstains}
 	r.activity.probes = make(chan struct{}, 1)
 	if cfg.PriorGrant > 0 {
 		r.grants.until = cfg.Uptime() + cfg.PriorGrant
@@ -105,7 +111,13 @@ func (r *Raft) Start(
 ) (err error) {
 	path := r.cfg.Storage.Path
 	logs := r.retentionLog.stubLog
+	if r.cfg.Fenced {
+		r.cfg.Stream.Close() // before anything is accepted
+	}
 	network := newNetwork(r.cfg.Stream, r.cfg.RPCTimeout, r.hangups)
+	if r.cfg.Fenced {
+		network.Close()
+	}
 	r.inbox = newInbox(network.rpcs, r.store, logs, &r.grants)
 	r.inbox.activity, r.inbox.withdrawn = &r.activity, &network.withdrawn
 	r.trans = transport{
@@ -234,6 +246,14 @@ func (r *Raft) bootstrap(conf *raft.Config) error {
 
 // Disconnect closes the transport, so that the replica acknowledges no entries and grants no votes.
 func (r *Raft) Disconnect() { r.trans.Close() }
+
+// Fence disconnects the replica for good. Afterwards, its disk and its configuration reflect every entry that it has
+// acknowledged or sent.
+func (r *Raft) Fence() {
+	r.Disconnect()
+	r.inbox.close()
+	r.asyncLog.flush()
+}
 
 // Stop shuts the library down and flushes the log. The storage stays readable until [Raft.Close].
 func (r *Raft) Stop() error {

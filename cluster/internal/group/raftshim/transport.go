@@ -144,6 +144,9 @@ func (t transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (b
 	if bytes, err = t.expandEntries(args); err != nil {
 		return 0, err
 	}
+	if t.network.open.Err() != nil { // the connections close in the background, and [Raft.Fence] may have returned
+		return 0, raft.ErrTransportShutdown
+	}
 	if err := t.store.disk.failure(); err != nil {
 		// args may contain the no-op placeholders that GetLog returns after a failure.
 		return 0, fmt.Errorf("not replicating after a disk failure: %w", err)

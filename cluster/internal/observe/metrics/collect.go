@@ -230,6 +230,9 @@ func (s sink) health(g health.Group, state *system.State) {
 	for _, region := range survival.FatalRegions {
 		s.set(fatalFailure, 1, g.Name, "region "+region)
 	}
+	if survival.SoleRegion != "" {
+		s.set(fatalFailure, 1, g.Name, "region "+survival.SoleRegion)
+	}
 }
 
 func (s sink) links(failed []transport.FailedLink) {
