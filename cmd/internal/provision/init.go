@@ -128,6 +128,9 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 	if err := o.apply(p, listed, report); err != nil {
 		return cmdline.UsageError{Err: err}
 	}
+	if len(known) == 0 {
+		p.chooseGoal()
+	}
 
 	m := certGenerator{
 		dir:     o.dir,
@@ -325,6 +328,7 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 				region, region)
 		}
 	}
+	p.describeGoals(w)
 	if addrs := p.sentinels(); addrs != nil {
 		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
 		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))

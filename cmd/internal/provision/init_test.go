@@ -209,20 +209,20 @@ func TestFailedInitChangesNoFiles(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]string{
-		"--cluster test":                "certificates of the cluster prod",
-		"west=a.example.com":            "cannot change its region",
-		"east=e,e":                      "e is listed twice",
-		"east/e=a.example.com":          "a.example.com is listed twice",
-		"east=localhost":                "other nodes cannot reach localhost",
-		"east=e:7379":                   "is taken by resp.listen",
-		"east=e --set max_memory=much":  `"much" is not a size`,
-		"--set survival_goal=region":    "survival_goal",
-		"--set resp.password=hunter2":   "resp.password is managed by init",
-		"--set memory=1gb":              "no setting memory",
-		"--remove z":                    "no node z",
-		"--days 4000":                   "--days must be",
-		"--clients ../x":                "is not a name",
-		"--set resp.users_file=/no/acl": "/no/acl",
+		"--cluster test":                        "certificates of the cluster prod",
+		"west=a.example.com":                    "cannot change its region",
+		"east=e,e":                              "e is listed twice",
+		"east/e=a.example.com":                  "a.example.com is listed twice",
+		"east=localhost":                        "other nodes cannot reach localhost",
+		"east=e:7379":                           "is taken by resp.listen",
+		"east=e --set max_memory=much":          `"much" is not a size`,
+		"--set survival_goal=region --remove a": "add 1 in east",
+		"--set resp.password=hunter2":           "resp.password is managed by init",
+		"--set memory=1gb":                      "no setting memory",
+		"--remove z":                            "no node z",
+		"--days 4000":                           "--days must be",
+		"--clients ../x":                        "is not a name",
+		"--set resp.users_file=/no/acl":         "/no/acl",
 	} {
 		refused(args, want)
 	}
@@ -314,5 +314,32 @@ func TestInitWarnsOfSwappedHost(t *testing.T) {
 		if code != 0 || strings.Count(out, "(renewed)") != 4 || !strings.Contains(out, "for new in") {
 			t.Errorf("init %s: exit code %d, %s; want four nodes, one on the new host", tt.advice, code, out)
 		}
+	}
+}
+
+func TestInitChoosesTheGoalAndSaysWhatTheLossOfARegionCosts(t *testing.T) {
+	for _, tt := range []struct{ args, goal, says string }{
+		{"east=a,b,c", "node", "east: all data is gone"},
+		{"east=a,b west=c,d", "node", "east: keys are unavailable until \"phononctl recover\", which can lose writes"},
+		{"east=a,b west=c,d", "node", "With --set survival_goal=region"},
+		{"east=a,b west=c,d --set survival_goal=Region", "region", "east or west: keys are unavailable"},
+		{"east=a,b west=c,d north=e", "region", "east or north or west: all keys stay available"},
+		{"east=a,b west=c,d north=e,f --set witness_regions=north", "region", "With --set survival_goal=node"},
+		{"east=a,b west=c,d north=e --set survival_goal=node", "node", "With the survival goal node"},
+		{"east=a,b west=c,d north=e,f", "node", "north or west: all keys stay available"},
+		{"east=a,b west=c north=e", "node", "With the survival goal node"},
+	} {
+		dir := testtune.MemoryDir(t)
+		code, out := runInit(dir, tt.args)
+		if code != 0 || !strings.Contains(out, tt.says) || load(t, dir, "a").SurvivalGoal != tt.goal {
+			t.Errorf("init %s: exit code %d, %s; want the goal %s and %q", tt.args, code, out, tt.goal, tt.says)
+		}
+	}
+
+	dir := testtune.MemoryDir(t)
+	mustInit(t, dir, "east=a,b west=c,d")
+	mustInit(t, dir, "north=e")
+	if goal := load(t, dir, "a").SurvivalGoal; goal != "node" {
+		t.Errorf("a later run has changed the goal to %s, although the cluster may be running", goal)
 	}
 }
