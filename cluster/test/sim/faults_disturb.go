@@ -29,6 +29,7 @@ type stage int
 const (
 	undisturbed stage = iota
 	commanded         // a node is executing PHONON.RECOVER
+	seeded            // a node has recovered the system group, and no other knows yet
 	recovered         // the groups serve without the lost region
 	returning         // the lost nodes are rejoining
 )
@@ -38,15 +39,17 @@ type disturbance struct {
 	r       *run
 	rng     *rand.Rand
 	stage   stage
+	loss    regionLoss
 	running sync.WaitGroup
 }
 
-// newDisturbance disturbs half of the recoveries.
-func newDisturbance(r *run, rng *rand.Rand) *disturbance {
+// newDisturbance disturbs about half of the recoveries.
+func newDisturbance(r *run, rng *rand.Rand, loss regionLoss) *disturbance {
 	return &disturbance{
 		r:     r,
 		rng:   rand.New(rand.NewPCG(rng.Uint64(), 0)),
-		stage: pick(rng, []stage{undisturbed, undisturbed, undisturbed, commanded, recovered, returning}),
+		stage: pick(rng, []stage{undisturbed, undisturbed, undisturbed, commanded, seeded, recovered, returning}),
+		loss:  loss,
 	}
 }
 
@@ -85,6 +88,29 @@ func (d *disturbance) interruptCommand(replica string) {
 		time.Sleep(leaderLossNoticed) // the groups that have a quorum elect their leaders
 		return true
 	})
+}
+
+// returnLink may bring a partitioned region back at the worst instant of a recovery that claims no loss: for a while, it
+// reaches all survivors except the one that has just recovered the system group. Only their fence keeps the old
+// generation from committing more.
+func (d *disturbance) returnLink(group string) {
+	if group != placement.System || !d.loss.partition || d.stage != seeded {
+		return
+	}
+	r := d.r
+	r.onSeed.Store(new(func(seed string) {
+		r.cluster.Net.HealAll()
+		for _, other := range r.others(seed) {
+			r.cluster.Net.Cut(seed, other)
+		}
+		d.running.Go(func() {
+			time.Sleep(2 * leaderLossNoticed)
+			r.cluster.Net.HealAll()
+			r.cutRegion(d.loss.region)
+			time.Sleep(leaderLossNoticed)
+			r.nemesis.note(disturbedRecovery)
+		})
+	}))
 }
 
 // wait waits until the fault has ended.

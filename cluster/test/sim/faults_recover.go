@@ -19,14 +19,19 @@ import (
 // operator sends the next command only after all requests have failed, which alone takes half a minute.
 const recoveredWithin = 3 * time.Minute
 
-// recoverRegion loses a random region, usually during a migration.
+// recoverRegion loses a random region, usually during a migration, a change of membership or a repair.
 func recoverRegion(r *run, rng *rand.Rand) bool {
 	if len(r.plan.regions) < 2 || r.has("wall") || r.has("clock-set") {
 		return false
 	}
 	loss := regionLoss{region: pick(rng, r.plan.regions).Name, partition: rng.IntN(2) == 0}
-	if rng.IntN(3) > 0 {
-		loss.migrate = func() { r.migrateUntilStep(rng, r.anyNode(rng), maxSurvivorLag) }
+	switch rng.IntN(8) {
+	case 0, 1, 2:
+		loss.leadUp = func() { r.migrateUntilStep(rng, r.anyNode(rng), maxSurvivorLag) }
+	case 3, 4:
+		loss.leadUp = func() { r.changeGoalUntilStep(rng) }
+	case 5:
+		loss.repairs = r.plan.repairAfter > 0 && len(r.nodes) > 2
 	}
 	return r.recoverFrom(rng, loss)
 }
@@ -35,7 +40,8 @@ func recoverRegion(r *run, rng *rand.Rand) bool {
 type regionLoss struct {
 	region     string
 	partition  bool   // its nodes keep running
-	migrate    func() // starts a migration, and returns at the step at which the region is to be lost
+	leadUp     func() // starts a procedure, and returns at the step at which the region is to be lost
+	repairs    bool   // it is lost while the cluster repairs itself
 	recovering func() // called between the loss and the recovery
 }
 
@@ -55,7 +61,7 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 	out := r.others(in...)
 	before := r.monitor.repairs.state()
 	complete := r.monitor.now()
-	laggards := r.beforeLoss(rng, out, loss.migrate)
+	laggards := r.beforeLoss(rng, out, loss)
 	r.monitor.regionLost(in)
 	back := r.loseRegion(loss, in, rng)
 	split := history.Recovery{Partitioned: r.monitor.now(), Rejoined: map[string]time.Duration{}}
@@ -65,7 +71,7 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 	if loss.recovering != nil {
 		loss.recovering()
 	}
-	other := newDisturbance(r, rng)
+	other := newDisturbance(r, rng, loss)
 	lost, marked := r.recoverGroups(out[0], complete, other)
 	other.reach(recovered)
 	if migrates {
@@ -77,6 +83,9 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 	r.nemesis.pause(between(rng, 0, r.plan.regionOutage))
 	other.wait()
 	r.checkFencing(out[0], in[0])
+	if !loss.partition && rng.IntN(2) == 0 {
+		back = r.bootWithoutLink(rng, loss.region, back)
+	}
 	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
 	split.LastElection = r.monitor.regionReturning()
 	back()
@@ -100,7 +109,7 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 		})
 	}
 	r.nemesis.await(r.redundant)
-	if lost != history.Never { // lost is Never if every group still had a quorum, so that none was recovered
+	if lost != history.Never { // otherwise the checkers allow no loss: none was announced, or no group recovered
 		r.recoveries = append(r.recoveries, split)
 	}
 	return true
@@ -113,19 +122,79 @@ const recoveredInMigration = "recover-in-migration"
 // replica outside its target's region.
 const maxSurvivorLag = 4 * time.Second
 
-// beforeLoss leads up to the loss of a region. It may crash a survivor, which the caller must release.
-func (r *run) beforeLoss(rng *rand.Rand, survivors []string, migrate func()) (laggards []string) {
-	if rng.IntN(3) == 0 {
+// beforeLoss leads up to the loss of a region. It may crash a node, which the caller must release.
+func (r *run) beforeLoss(rng *rand.Rand, survivors []string, loss regionLoss) (laggards []string) {
+	switch {
+	case loss.repairs:
+		laggards = []string{r.anyNode(rng)}
+	case rng.IntN(3) == 0:
 		laggards = []string{pick(rng, survivors)}
-		r.hold(laggards)
-		r.endAll(laggards, r.crash)
 	}
-	if migrate != nil {
-		migrate()
-	} else if laggards != nil {
+	r.hold(laggards)
+	r.endAll(laggards, r.crash)
+	switch {
+	case loss.repairs:
+		r.awaitConfiguration(rng, r.plan.repairAfter+maxSurvivorLag, recoveredInRepair)
+	case loss.leadUp != nil:
+		loss.leadUp()
+	case laggards != nil:
 		r.nemesis.pause(between(rng, 0, maxSurvivorLag))
 	}
 	return laggards
+}
+
+// These count, among the faults, the losses of a region during a change of membership and during a repair, the
+// recoveries that claim no loss, and the regions that have booted without their link.
+const (
+	recoveredInChange = "recover-in-change"
+	recoveredInRepair = "recover-in-repair"
+	recoveredLossless = "recover-lossless"
+	bootedWithoutLink = "boot-without-link"
+)
+
+// changeGoalUntilStep switches to the other survival goal, and returns at a step of the membership changes.
+func (r *run) changeGoalUntilStep(rng *rand.Rand) {
+	goal := placement.GoalRegion
+	if r.monitor.repairs.state().Goal == string(goal) {
+		goal = placement.GoalNode
+	}
+	if _, err := r.operator(r.anyNode(rng))("PHONON.REGION", "SURVIVE", string(goal), "FORCE"); err == nil {
+		r.awaitConfiguration(rng, maxSurvivorLag, recoveredInChange)
+	}
+}
+
+// awaitConfiguration returns at the instant at which a leader has stored one of the next configurations, and has not
+// sent it yet. It then counts the kind of fault.
+func (r *run) awaitConfiguration(rng *rand.Rand, limit time.Duration, kind string) {
+	if r.nemesis.awaitEvent(limit, func(event string) bool { return event == configurationStored && rng.IntN(4) == 0 }) != "" {
+		r.nemesis.note(kind)
+	}
+}
+
+// bootWithoutLink starts the nodes of a region that has lost power, while it has no link to the others, and checks that
+// they serve nothing. The returned function repairs the link.
+func (r *run) bootWithoutLink(rng *rand.Rand, region string, boot func()) (link func()) {
+	r.cutRegion(region)
+	boot()
+	r.nemesis.note(bootedWithoutLink)
+	for end := time.Now().Add(between(rng, 0, 2*leaderLossNoticed)); time.Now().Before(end); time.Sleep(pollInterval) {
+		for _, group := range r.allGroups() {
+			for _, name := range r.inRegion(region) {
+				if r.status(name, group).Serving {
+					r.monitor.violation("node %s serves group %s, although its region has booted without a link", name, group)
+				}
+			}
+		}
+	}
+	return r.cluster.Net.HealAll
+}
+
+func (r *run) cutRegion(region string) {
+	for _, other := range r.plan.regions {
+		if other.Name != region {
+			r.cluster.Net.Cut(region, other.Name)
+		}
+	}
 }
 
 // checkFencing checks that a recovered group issues higher fencing tokens than the partitioned region that
@@ -236,11 +305,7 @@ func (r *run) status(node, name string) (none status.Status) {
 // loseRegion partitions or crashes a region, given its nodes. The returned function brings it back.
 func (r *run) loseRegion(loss regionLoss, in []string, rng *rand.Rand) (back func()) {
 	if loss.partition {
-		for _, other := range r.plan.regions {
-			if other.Name != loss.region {
-				r.cluster.Net.Cut(loss.region, other.Name)
-			}
-		}
+		r.cutRegion(loss.region)
 		return r.cluster.Net.HealAll
 	}
 	r.hold(in)
@@ -268,10 +333,15 @@ func (r *run) recoverGroups(
 	r.until(func() error {
 		var errs []error
 		for _, group := range r.allGroups() {
-			lossFrom, err := r.operator(through).Recover(group, func(from string) {
-				r.monitor.groupRecovered(group)
+			lossFrom, err := r.operator(through).Recover(group, func(from string, lossless bool) {
+				r.monitor.groupRecovered(group, lossless)
 				other.interruptCommand(from)
+				if lossless {
+					r.nemesis.note(recoveredLossless)
+					other.returnLink(group)
+				}
 			})
+			r.onSeed.Store(nil)
 			other.wait()
 			errs = append(errs, err)
 			switch since := r.monitor.now() - time.Since(lossFrom); {

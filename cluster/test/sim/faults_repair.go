@@ -95,7 +95,11 @@ func (r *run) checkGoal(dead string) {
 	}
 	for _, g := range s.Groups {
 		t := toleranceWithout(g.Voters, dead)
-		if t.Nodes < 1 && len(r.nodes) > 3 || s.Goal == string(placement.GoalRegion) && len(regions) >= 3 && len(t.Fatal) > 0 {
+		misses := t.Nodes < 1 && len(r.nodes) > 3 || s.Goal == string(placement.GoalRegion) && len(regions) >= 3 && len(t.Fatal) > 0
+		if metadata.Paired(s) { // only a node of the same region may take the vote
+			misses = t.Nodes < 1 && len(r.inRegion(regionOf(dead))) > 2 || placement.QuorumRegion(g.Voters, regionOf) != ""
+		}
+		if misses {
 			r.monitor.violation("group %s misses the goal %s after the repair of node %s, with the voters %v",
 				g.Name, s.Goal, dead, g.Voters)
 		}

@@ -137,7 +137,7 @@ func (p *repetition) lose(side int, migrate func()) {
 	p.r.recoverFrom(p.rng, regionLoss{
 		region:    p.sides[side],
 		partition: p.rng.IntN(4) > 0,
-		migrate:   migrate,
+		leadUp:    migrate,
 		recovering: func() {
 			if p.r.runs(aggregatesWorkload) {
 				p.r.aggregateThrough(p.rng, pick(p.rng, p.r.inRegion(p.sides[side])))

@@ -22,13 +22,14 @@ type generations struct {
 	replicas     map[[2]string]generation // the recovery generation of each replica, by group and replica name
 	current      map[string]int           // the current recovery generation of each group; each recovery starts a new one
 	before       map[string]int           // each group's recovery generation at the time the region was lost
+	lossless     map[string]bool          // by group: whether its latest recovery claims that nothing is lost
 	lost         []string
 	returning    bool
 	lastElection time.Duration // when a leader was last elected in the lost region
 }
 
 func newGenerations() generations {
-	return generations{replicas: map[[2]string]generation{}, current: map[string]int{}}
+	return generations{replicas: map[[2]string]generation{}, current: map[string]int{}, lossless: map[string]bool{}}
 }
 
 func (l *generations) of(group, replica string) generation {
@@ -55,10 +56,30 @@ func (w *monitor) regionLost(lost []string) {
 	w.generations.lost, w.generations.before = lost, maps.Clone(w.generations.current)
 }
 
-func (w *monitor) groupRecovered(group string) {
+func (w *monitor) groupRecovered(group string, lossless bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.generations.current[group]++
+	w.generations.lossless[group] = lossless
+}
+
+// seeded is called when a group restarts from a replica. If the recovery claims no loss, that replica must have every
+// entry that its generation has applied, or ever applies.
+func (w *monitor) seeded(group, replica string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if g := w.group(group, replica); w.generations.lossless[group] {
+		g.heir = replica
+		w.checkHeir(group, g, g.committed[g.applied])
+	}
+}
+
+// checkHeir checks that a recovery that claims no loss has kept a committed entry. The caller holds mu.
+func (w *monitor) checkHeir(group string, g *groupState, at position) {
+	if g.heir != "" && at.index > g.snapshotted[g.heir] && g.stored[g.heir][at.index] != at {
+		w.violation("group %s: the recovery from replica %s claims no loss, but lacks committed entry %d of term %d",
+			group, g.heir, at.index, at.term)
+	}
 }
 
 func (w *monitor) regionReturning() (led time.Duration) {

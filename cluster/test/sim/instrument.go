@@ -74,8 +74,12 @@ func (t tracer) Recovered(s fsm.Snapshot) {
 				t.group, s.Index(), t.replica, index)
 		}
 	}
+	t.run.monitor.seeded(t.group, t.replica)
 	if t.witness != nil {
 		t.witness.Recovered(s)
+	}
+	if f := t.run.onSeed.Swap(nil); f != nil {
+		(*f)(placement.ReplicaNode(t.replica))
 	}
 }
 

@@ -51,6 +51,7 @@ type groupState struct {
 	committed map[uint64]position // the committed entries up to applied, by index
 	ahead     *time.Duration      // how far the group's wall time was ahead when last seen, or nil
 	since     map[uint64]uint64   // by index, a term in which the entry was known to be committed
+	heir      string              // the replica from which a recovery without a loss has restarted the group
 	// The remaining fields are keyed by replica name.
 	stored      map[string]map[uint64]position // the entries on each replica's disk, by index
 	votes       map[string]ballot              // each replica's last vote
@@ -174,6 +175,7 @@ func (w *monitor) applied(name, replica string, m fsm.Position, term uint64, lea
 	if leads && g.stored[replica][m.Index()].term != term && w.generations.current[name] == 0 {
 		w.violation("group %s: leader %s applied entry %d, which is not on its disk", name, replica, m.Index())
 	}
+	w.checkHeir(name, g, position{index: m.Index(), term: m.Term()})
 	for ; g.applied < m.Index(); g.applied++ {
 		if at, ok := g.stored[replica][g.applied+1]; ok {
 			g.committed[at.index], g.since[at.index] = at, term

@@ -136,7 +136,8 @@ func (w *repairMonitor) applied(m fsm.State) {
 func (w *repairMonitor) reconfigured(name string, from, to raft.Configuration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.victim == "" {
+	sameRole := func(a, b raft.Server) bool { return a.ID == b.ID && a.Suffrage == b.Suffrage }
+	if w.victim == "" || slices.EqualFunc(from.Servers, to.Servers, sameRole) { // an announcement changes no member
 		return
 	}
 	voters := func(c raft.Configuration) (nodes []string) {

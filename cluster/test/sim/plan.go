@@ -117,6 +117,7 @@ func makePlan(o Options) (plan, error) {
 	if spread >= placement.MaxVoters && rng.IntN(2) == 0 && (p.routine == nil || !p.routine.recovers) {
 		p.goal = placement.GoalRegion
 	}
+	paired := len(p.regions) == 2 && spread == placement.PairedVoters
 	if p.routine != nil {
 		if len(p.regions) < 2 {
 			return p, fmt.Errorf("shape %q: a routine needs at least two regions", shape)
@@ -160,6 +161,10 @@ func makePlan(o Options) (plan, error) {
 	p.faults, err = pickFaults(rng, o.Faults)
 	if rng := suite.Rand(o.Seed, "repair"); rng.IntN(4) > 0 || p.hasFault("dead-node", "maintenance") {
 		p.repairAfter = logUniform(rng, 5*time.Second, 15*time.Second) // many outages outlast it
+	}
+	// A held upgrade has no use for two voters in each region, because the old release cannot plan them.
+	if paired && suite.Rand(o.Seed, "paired").IntN(2) == 0 && !p.hasFault("upgrade-hold") {
+		p.goal = placement.GoalRegion
 	}
 	p.allowCatchUp()
 	// A small room counts from a replica's own data, so a lagging one seems full. Timed checks need all their writes.

@@ -84,9 +84,10 @@ type run struct {
 	monitor       *monitor
 	suite         *suite.Suite
 	recoveries    []history.Recovery
-	healed        time.Duration // when every node served every group again
-	duration      time.Duration // when the run ended
-	stacks        string        // all goroutine stacks, if the cluster did not recover in time
+	onSeed        atomic.Pointer[func(node string)] // is called once, when a node has the state that a group is recovered from
+	healed        time.Duration                     // when every node served every group again
+	duration      time.Duration                     // when the run ended
+	stacks        string                            // all goroutine stacks, if the cluster did not recover in time
 	recovery      time.Duration
 	wiping        sync.Mutex // held until a node that lost its disk has all its replicas again
 	straggling    sync.Mutex // held while a fault keeps a node behind: see [straggling]

@@ -156,6 +156,9 @@ func checkExercised(t *testing.T, sum Result) {
 	if sum.Faults[disturbedRecovery] == 0 {
 		t.Error("no recovery has met another fault")
 	}
+	if sum.Faults[recoveredLossless] == 0 {
+		t.Error("no recovery has claimed that it loses nothing")
+	}
 	for _, what := range []string{owners.Sessions, owners.Reuses, owners.Adoptions, owners.Refusals} {
 		if sum.Witnessed[what] == 0 {
 			t.Errorf("the workload of package owners has had no %s", what)

@@ -181,7 +181,7 @@ func (s *injection) recoverGroups(ctx context.Context, out []*supervisor) (lost 
 	for {
 		var errs []error
 		for _, group := range append([]string{"system"}, s.groups...) {
-			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string) {
+			since, err := suite.Operator(out[0].node.Call).Recover(group, func(from string, _ bool) {
 				s.logf("recover group %s from replica %s", group, from)
 			})
 			errs = append(errs, err)

@@ -16,7 +16,7 @@ import (
 )
 
 // All lists the defects of "make planted".
-var All = slices.Concat(typical, released, procedures, sessions, locks, blind)
+var All = slices.Concat(typical, released, procedures, sessions, locks, regions, blind)
 
 // Defect is a mutation of the source code, applied through a build overlay.
 type Defect struct {

@@ -24,16 +24,21 @@ func (do Operator) NoMigration() error {
 }
 
 // Recover force-recovers a group that has lost its quorum. Just before, it passes the source replica to the
-// callback. It returns the time after which writes may be lost, as the node announces it, or the zero time if
-// no recovery was started. It returns no error if the group has a leader. After an error the recovery may still
-// take effect; the next call then finds a leader.
-func (do Operator) Recover(group string, starting func(from string)) (lossFrom time.Time, err error) {
+// callback, and whether the node claims that nothing is lost. It returns the time after which writes may be lost, as the
+// node announces it, or the zero time if it announces no loss. It returns no error if the group has a leader. After an
+// error the recovery may still take effect; the next call then finds a leader.
+func (do Operator) Recover(group string, starting func(from string, lossless bool)) (lossFrom time.Time, err error) {
 	plan, err := do("PHONON.RECOVER", group)
 	if err == nil {
-		from := plan.Field("from").Str
-		starting(from)
-		lossFrom = time.UnixMilli(plan.Field("wall").Int)
-		_, err = do("PHONON.RECOVER", group, "FROM", from)
+		from, lossless := plan.Field("from").Str, plan.Field("lossless").Int == 1
+		starting(from, lossless)
+		args := []string{"PHONON.RECOVER", group, "FROM", from}
+		if lossless {
+			args = append(args, "LOSSLESS")
+		} else {
+			lossFrom = time.UnixMilli(plan.Field("wall").Int)
+		}
+		_, err = do(args...)
 	} else if strings.Contains(err.Error(), "has a leader") {
 		return lossFrom, nil
 	}
