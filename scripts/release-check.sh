@@ -45,6 +45,7 @@ performance debian
 tables debian micromamba
 updates debian history
 mixups debian
+regions debian root
 upgrade debian history
 operations
 mirror debian root micromamba

@@ -33,7 +33,8 @@ KUBERNETES = ./scripts/lab/e2e/kubernetes
 PLANTED = ./cluster/test/sim/mutationtest
 PUBLISHED = ./scripts/publishmodule/installtest
 RELEASED_MANUAL = ./scripts/lab/e2e/releasedmanual
-APART = $(PLANTED) $(PUBLISHED) $(RELEASED_MANUAL)
+REGIONS = ./scripts/lab/e2e/regions
+APART = $(PLANTED) $(PUBLISHED) $(RELEASED_MANUAL) $(REGIONS)
 # The module of "make bench", which is outside the workspace.
 COMPARE = ./scripts/lab/bench/compare
 # Lists those other packages that match a pattern.

@@ -55,6 +55,10 @@ LINKS ?= .
 links: ## Fails each link and each cluster port of simulated clusters in turn, and checks that all nodes serve.
 	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./cluster/test/integration -run '(GroupWhileALinkFails|WhileAFirewallBlocksOne)/$(LINKS)' -all-links
 
+.PHONY: regions
+regions: tools ## Switches off each of two regions under real workers, recovers, and times that. Needs root.
+	$(GO_ALL) test -count=1 -vet=off -v $(REGIONS)
+
 # A regular expression that selects the defects to plant.
 DEFECTS ?= .
 
