@@ -47,6 +47,9 @@ if [ "${1-}" = packages ]; then
 	need dpkg dpkg-deb
 	module setuptools wheel
 fi
+if [ "${1-}" = latency ]; then
+	need vde2 vde_switch wirefilter
+fi
 if [ "${1-}" = lint-packages ]; then
 	need lintian lintian
 fi

@@ -56,7 +56,8 @@ links: ## Fails each link and each cluster port of simulated clusters in turn, a
 	$(GO_ALL) test -count=1 -vet=off -timeout 2h ./cluster/test/integration -run '(GroupWhileALinkFails|WhileAFirewallBlocksOne)/$(LINKS)' -all-links
 
 .PHONY: regions
-regions: tools ## Switches off each of two regions under real workers, recovers, and times that. Needs root.
+regions: ## Switches off each of two regions under real workers, recovers, and times that. Needs root.
+	@scripts/install-tools.sh latency
 	$(GO_ALL) test -count=1 -vet=off -v $(REGIONS)
 
 # A regular expression that selects the defects to plant.

@@ -63,6 +63,9 @@ func (l *Network) newDelayedRegion(number int, dir string, delay time.Duration) 
 
 // run starts a process in a namespace.
 func (f *delayedRegion) run(enter []string, args ...string) error {
+	if _, err := exec.LookPath(args[0]); err != nil { // the prefix would start, and fail unnoticed
+		return err
+	}
 	args = append(enter, args...)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep the terminal's SIGINT from reaching the child

@@ -97,7 +97,9 @@ func startSite(t *testing.T) *site {
 			t.Log(s.Logs())
 		}
 	})
-	must(t, s.Start(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	must(t, s.Start(ctx))
 	return s
 }
 
