@@ -42,7 +42,7 @@
 //     atomic, as the guarantees allow.
 //   - After a recovery, sessions may end early, as the guarantees allow. After one during a migration, any key counts
 //     as recovered, because the checkers do not follow a key's groups over time.
-//   - On a recovered group's keys, a request has an unknown outcome if it falls in the loss window, or goes through a
+//   - A recovery that claims no loss excuses none. After any other, on a recovered group's keys, a request has an unknown outcome if it falls in the loss window, or goes through a
 //     lost node that has not rejoined. Such a node may serve stale reads, and lost writes may be announced. Locks may
 //     be revoked in any group.
 //   - A recovery, the deletion of an aggregator's keys, a rollback of its database or a replay may lose or repeat its
@@ -84,8 +84,8 @@
 //   - Reads of uncommitted versions are not looked for in runs that chunk small requests, because a script that runs
 //     again for its size does that rightly.
 //   - A region is lost only while each region has a current replica of every group, so a recovery never begins before
-//     the previous one's region is back. It meets no disk failure, further partition, change of members or
-//     restore, and is never in a run with wrong clocks. Those could destroy the last replica, or falsify the reported
+//     the previous one's region is back. It meets no disk failure, restore or departing node,
+//     and is never in a run with wrong clocks. Those could destroy the last replica, or falsify the reported
 //     loss window. All survivors are up when the operator sends a command, as docs/operate/lost-region.md advises.
 //   - A migration rarely outlasts the return of a region, so two recoveries within one are left to "make search".
 //   - In a recovered group, a leader need not have the entries that it applies on its disk, and needs no quorum's
