@@ -83,7 +83,7 @@ func (r *run) recoverFrom(rng *rand.Rand, loss regionLoss) bool {
 	r.nemesis.pause(between(rng, 0, r.plan.regionOutage))
 	other.wait()
 	r.checkFencing(out[0], in[0])
-	if !loss.partition && rng.IntN(2) == 0 {
+	if !loss.partition && rng.IntN(3) > 0 {
 		back = r.bootWithoutLink(rng, loss.region, back)
 	}
 	split.LossFrom, split.Healed = min(lost, split.Partitioned), r.monitor.now()
@@ -177,7 +177,7 @@ func (r *run) bootWithoutLink(rng *rand.Rand, region string, boot func()) (link 
 	r.cutRegion(region)
 	boot()
 	r.nemesis.note(bootedWithoutLink)
-	for end := time.Now().Add(between(rng, 0, 2*leaderLossNoticed)); time.Now().Before(end); time.Sleep(pollInterval) {
+	for end := time.Now().Add(between(rng, leaderLossNoticed, 2*leaderLossNoticed)); time.Now().Before(end); time.Sleep(pollInterval) {
 		for _, group := range r.allGroups() {
 			for _, name := range r.inRegion(region) {
 				if r.status(name, group).Serving {
