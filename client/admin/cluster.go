@@ -149,8 +149,8 @@ type Remains struct {
 	// Lossless is true if the replicas have every acknowledged write. The recovery then keeps locks, sessions and open
 	// records.
 	Lossless bool `json:"lossless"`
-	// Restarted is true if the node's region has restarted and has not met another, where the cluster may have been
-	// recovered meanwhile.
+	// Restarted is true if all the replicas have restarted since they last had a leader, so that the group may have been
+	// recovered elsewhere meanwhile.
 	Restarted bool `json:"restarted,omitempty"`
 }
 

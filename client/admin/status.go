@@ -35,7 +35,7 @@ type Status struct {
 
 	// GoalUnmet is true if a group has no write quorum, or would not survive a failure that the survival goal covers.
 	GoalUnmet    bool          `json:"goal_unmet,omitempty"`
-	RegionLoss   string        `json:"region_loss,omitempty"` // what the loss of each region would do, in one line
+	RegionLoss   string        `json:"region_loss,omitempty"` // what the loss of each region would do; "" during an outage
 	FailedLinks  []FailedLink  `json:"failed_links,omitempty"`
 	UnreadyNodes []UnreadyNode `json:"unready_nodes,omitempty"`
 	NodeStates   []NodeState   `json:"node_states,omitempty"`

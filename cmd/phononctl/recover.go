@@ -55,9 +55,15 @@ func (a *app) recoverGroup() *cobra.Command {
 		if err := a.recoverAll(ctx, all); err != nil {
 			return err
 		}
-		return a.out.message(result, mapSlice(all, func(left admin.Remains) string {
-			return "Group " + left.Group + " has a leader again."
-		})...)
+		others, err := a.awaitLeaders(ctx, all)
+		if err != nil {
+			return err
+		}
+		texts := mapSlice(all, func(left admin.Remains) string { return "Group " + left.Group + " has a leader again." })
+		if len(others) > 0 {
+			texts = append(texts, "Still without a leader: "+strings.Join(others, ", ")+`. "phononctl status" says why.`)
+		}
+		return a.out.message(result, texts...)
 	})
 	c.ValidArgsFunction = a.completer(groupNames)
 	return withHelp(c, recoverHelp)
@@ -78,7 +84,7 @@ func (a *app) findRemains(ctx context.Context, args []string) (all []admin.Remai
 	return all, result, err
 }
 
-// recoverAll recovers groups in order, each at no greater loss than was announced, and waits for their leaders.
+// recoverAll recovers groups in order, each at no greater loss than was announced.
 func (a *app) recoverAll(ctx context.Context, all []admin.Remains) error {
 	for i, left := range all {
 		do := a.client.Admin().Recover
@@ -92,24 +98,27 @@ func (a *app) recoverAll(ctx context.Context, all []admin.Remains) error {
 			return err
 		}
 	}
-	return a.awaitLeaders(ctx, all)
+	return nil
 }
 
 // leaderTimeout bounds the wait for a recovered group's election, which normally takes seconds.
 const leaderTimeout = time.Minute
 
-// awaitLeaders waits until the groups have leaders.
-func (a *app) awaitLeaders(ctx context.Context, all []admin.Remains) error {
+// awaitLeaders waits until the recovered groups have leaders, and returns the other groups that have none.
+func (a *app) awaitLeaders(ctx context.Context, all []admin.Remains) (others []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	for _, left := range slices.Backward(all) {
-		for a.group(ctx, left.Group).Leader == "" {
-			if !poll.Sleep(ctx, 200*time.Millisecond) {
-				return fmt.Errorf("group %s was recovered, and has no leader yet: \"phononctl status\" says why", left.Group)
-			}
+	for {
+		groups, err := a.client.Admin().Groups(ctx)
+		groups = slices.DeleteFunc(groups, func(g admin.Group) bool { return g.Leader != "" })
+		others = mapSlice(groups, func(g admin.Group) string { return g.Group })
+		if err == nil && !slices.ContainsFunc(all, func(left admin.Remains) bool { return slices.Contains(others, left.Group) }) {
+			return others, nil
+		}
+		if !poll.Sleep(ctx, 200*time.Millisecond) {
+			return nil, fmt.Errorf("recovered %s, but a leader is still missing: \"phononctl status\" says why", groupList(all))
 		}
 	}
-	return nil
 }
 
 // groupList returns "group a", or "groups a, b".
@@ -143,9 +152,9 @@ func describeRecovery(all []admin.Remains) (texts []string) {
 				"sides can grant the same lock until the partition heals, and then all their writes since the "+
 				"partition began are lost.")
 	}
-	if left.Restarted {
-		texts = append(texts, "This region has restarted, and has not met another since. If the cluster was recovered "+
-			"there meanwhile, do not go on: this side would serve old data, and one side's writes would be lost.")
+	if slices.ContainsFunc(all, func(left admin.Remains) bool { return left.Restarted }) {
+		texts = append(texts, "This side has restarted since it last had a leader. If the cluster was recovered "+
+			"elsewhere meanwhile, do not go on: this side would serve old data, and one side's writes would be lost.")
 	}
 	if left.First != "" {
 		texts = append(texts, "Recover the group "+left.First+" first: phononctl recover "+left.First)

@@ -21,7 +21,7 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 		"PHONON.RECOVER system FROM b-1": clienttest.Status("OK"),
 		"PHONON.RECOVER a":               clienttest.Error("ERR group a has a leader: there is nothing to recover"),
 		"PHONON.RECOVER b":               m{"group", "b", "from", "b-1", "first", "system"},
-		"PHONON.GROUPS":                  l{m{"group", "system", "leader", "b-1"}},
+		"PHONON.GROUPS":                  l{m{"group", "system", "leader", "b-1"}, m{"group", "b"}},
 	})
 	changed := func() bool { return slices.Contains(node.Received(), "PHONON.RECOVER system FROM b-1") }
 	for _, tt := range []struct {
@@ -47,7 +47,7 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 			wantText: []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"},
 		},
 		{args: "b --yes", code: exitFailed, wantText: []string{"nothing was changed: recover the group system first"}},
-		{args: "system --yes", code: exitOK, wantText: []string{"Group system has a leader again."}, does: true},
+		{args: "system --yes", code: exitOK, wantText: []string{"Group system has a leader again.", "Still without a leader: b."}, does: true},
 	} {
 		code, stdout, stderr := run(append([]string{"--addr", node.Addr, "recover"}, strings.Fields(tt.args)...)...)
 		if code != tt.code || changed() != tt.does {

@@ -43,7 +43,7 @@ regions:
 # The failure that the cluster must survive:
 #   node     any one node. A write waits only for its home region if that has
 #            three nodes, otherwise also for a node of the nearest region.
-#   region   any one region. Needs five nodes in three regions, and every write
+#   region   any one region. Needs 2 + 2 or 2 + 2 + 1 nodes, and every write
 #            waits for another region.
 # This and the next two settings apply only at bootstrap. Later, use phononctl survive and
 # phononctl place.

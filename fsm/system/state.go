@@ -132,9 +132,10 @@ type Group struct {
 	// RecoveredFrom names the surviving replica from which the group was recovered after losing its quorum. It
 	// is cleared once all nodes have returned or been removed.
 	RecoveredFrom string `json:"from,omitempty"`
-	// Lossless is set with RecoveredFrom if that replica provably had every committed entry, and the old generation can
-	// commit no more.
-	Lossless bool `json:"lossless,omitempty"`
+	// Lossless is set if the last recovery provably kept every committed entry, and the old generation can commit no
+	// more. EarlierLoss is then what [Group.LastLoss] returned before.
+	Lossless    bool   `json:"lossless,omitempty"`
+	EarlierLoss uint64 `json:"earlier_loss,omitempty"`
 	// InitialVoters names the first voters of a group that was added to a running cluster. It never changes, so
 	// each of them bootstraps with the same Raft configuration, however late its node learns of the group.
 	InitialVoters []string `json:"first,omitempty"`
@@ -208,6 +209,14 @@ func (s *State) RecoveryGen() uint64 {
 		return g.RecoveryGen
 	}
 	return 0
+}
+
+// LastLoss returns the generation of the group's last recovery that may have lost entries, or 0.
+func (g *Group) LastLoss() uint64 {
+	if g.Lossless {
+		return g.EarlierLoss
+	}
+	return g.RecoveryGen
 }
 
 // Replicas returns the nodes with replicas of the group, voters first.

@@ -19,7 +19,8 @@
 //   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, SAMPLES in
 //     AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows;
 //     refusals in REF.RECORDS
-//   - Level 10, for regions: groups of two voters in each of two regions; "lossless" in a recovered group's metadata
+//   - Level 10, for regions: groups of two voters in each of two regions; "lossless" and "earlier_loss" in a
+//     recovered group's metadata
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.

@@ -32,6 +32,9 @@ func (g *Group) Fence() error {
 // Fenced reports whether [Group.Fence] was called, in this run or an earlier one.
 func (g *Group) Fenced() bool { return g.fenced.Load() }
 
+// SawLeader reports whether the replica has known a leader since it was opened.
+func (g *Group) SawLeader() bool { return g.elections.SawLeader() }
+
 // Electorate returns the voters in the replica's last configuration, and the members whose vote may differ in a
 // configuration that another replica uses.
 func (g *Group) Electorate() (voters, changing []string) {

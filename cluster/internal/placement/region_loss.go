@@ -36,15 +36,15 @@ var lossTexts = [...]string{
 	losesAll:    "all data is gone, except for backups",
 }
 
-// RegionLoss says in one line what the loss of each region does, if all other nodes are up. ownsKeys selects the
-// groups that matter.
-func (p Placement) RegionLoss(ownsKeys func(group string) bool) string {
+// RegionLoss says in one line what the loss of each region does, while the nodes in down stay down. ownsKeys selects
+// the groups that matter.
+func (p Placement) RegionLoss(ownsKeys func(group string) bool, down ...string) string {
 	var regions [len(lossTexts)][]string
 	seen := map[string]bool{}
 	for _, n := range p.nodes {
 		if !seen[n.Region] {
 			seen[n.Region] = true
-			cost := p.costOfLosing(n.Region, ownsKeys)
+			cost := p.costOfLosing(p.nodesIn(n.Region), down, ownsKeys)
 			regions[cost] = append(regions[cost], n.Region)
 		}
 	}
@@ -58,20 +58,19 @@ func (p Placement) RegionLoss(ownsKeys func(group string) bool) string {
 	return strings.Join(clauses, "; ")
 }
 
-func (p Placement) costOfLosing(region string, ownsKeys func(group string) bool) (worst lossCost) {
-	lost := p.nodesIn(region)
-	left := func(nodes []string) []string {
-		return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(lost, id) })
+func (p Placement) costOfLosing(lost, down []string, ownsKeys func(group string) bool) (worst lossCost) {
+	except := func(nodes, gone []string) []string {
+		return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(gone, id) })
 	}
 	system := survives
 	for _, g := range p.Groups {
 		cost := losesAll
-		switch voters := left(g.Voters); {
+		switch voters := except(g.Voters, slices.Concat(lost, down)); {
 		case len(voters) >= quorum(len(g.Voters)):
 			cost = survives
 		case MeetsEveryQuorum(voters, g.Voters, nil):
 			cost = stops
-		case len(voters)+len(left(g.Learners)) > 0:
+		case len(except(slices.Concat(g.Voters, g.Learners), lost)) > 0:
 			cost = losesWrites
 		}
 		if g.Name == System {

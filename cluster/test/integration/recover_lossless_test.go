@@ -114,6 +114,8 @@ func TestPairedRegionsLoseNothingWithEitherRegion(t *testing.T) {
 			c.Start(lost + "-2")
 			stale := c.Client(lost + "-1")
 			defer stale.Close()
+			c.awaitStatusWarning(stale, "its region has restarted")
+			stale.MustDo("PHONON.NODE", "PROCEED")
 			if p := c.recoveryPlans(stale, 3)[1]; p.Field("lossless").Int != 0 || p.Field("restarted").Int != 1 {
 				t.Errorf("a region that has restarted on its own offers %+v", p)
 			}
@@ -153,6 +155,14 @@ func TestRecoveryMakesNoClaimThatItCannotProve(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(c *Cluster, client *Client){
 		"three voters are lost": func(c *Cluster, _ *Client) { c.Crash("west-2") },
+		"the survivors have restarted in turn": func(c *Cluster, _ *Client) {
+			c.Net.Cut("east", "west")
+			for _, name := range []string{"west-1", "west-2"} {
+				c.Crash(name)
+				c.Start(name)
+				time.Sleep(5 * time.Second)
+			}
+		},
 		"a demotion has not arrived": func(c *Cluster, client *Client) {
 			c.ChangeRegions(client, "SURVIVE", "node")
 			for len(c.Voters("east")) == placement.PairedVoters {
@@ -162,9 +172,11 @@ func TestRecoveryMakesNoClaimThatItCannotProve(t *testing.T) {
 	} {
 		withPairedRegions(t, func(t *testing.T, c *Cluster) {
 			client := c.Client("west-1")
-			defer client.Close()
 			lose(c, client)
+			client.Close()
 			c.Net.Cut("east", "west")
+			client = c.Client("west-1")
+			defer client.Close()
 			var plan resp.Value
 			c.Wait("a plan", func() bool { plan = client.Do("PHONON.RECOVER", "east"); return !plan.IsError() })
 			if plan.Field("lossless").Int != 0 {
@@ -176,6 +188,26 @@ func TestRecoveryMakesNoClaimThatItCannotProve(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Either of two voters meets every quorum, so the other may have been recovered while it was down.
+func TestRestartedVoterOfARecoveredRegionClaimsNothing(t *testing.T) {
+	t.Parallel()
+	withPairedRegions(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("west-1")
+		c.crashRegion("east")
+		c.recoverLossless(client)
+		client.Close()
+		c.Wait("two voters", func() bool { return len(c.Voters("system"))+len(c.Voters("east"))+len(c.Voters("west")) == 6 })
+		time.Sleep(5 * time.Second) // the announcements end
+		c.crashRegion("west")
+		c.Start("west-1")
+		client = c.Client("west-1")
+		defer client.Close()
+		if p := c.recoveryPlans(client, 3)[0]; p.Field("lossless").Int != 0 || p.Field("restarted").Int != 1 {
+			t.Errorf("the node offers %+v", p)
+		}
+	})
 }
 
 // A recovery fences one survivor and fails on the other. Then the lost region returns.
@@ -255,6 +287,11 @@ func TestSurviveRegionOnTwoRegionsAndWithAWitness(t *testing.T) {
 		c.ChangeRegions(client, "SURVIVE", "region")
 		c.awaitGoal(client)
 		expect(`east or west: keys are unavailable until "phononctl recover", which loses nothing`)
+		c.Crash("west-2")
+		expect(`east: keys are unavailable until "phononctl recover", which can lose writes and revokes locks; ` +
+			`west: keys are unavailable until "phononctl recover", which loses nothing`)
+		c.Start("west-2")
+		c.awaitGoal(client)
 
 		c.ChangeRegions(client, "WITNESS", "north")
 		c.Add("north-1", "north")

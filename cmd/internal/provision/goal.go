@@ -48,19 +48,21 @@ func (p *plan) chooseGoal() {
 }
 
 // describeGoals prints what the loss of each region does, and what the other survival goal would change.
-func (p *plan) describeGoals(w io.Writer) {
+func (p *plan) describeGoals(w io.Writer, mayBeRunning bool) {
 	c := p.layout()
 	describe := func(loss string) string { return "  " + strings.ReplaceAll(loss, "; ", "\n  ") }
 	loss, _ := c.RegionLoss() // the nodes have been checked
 	fmt.Fprintf(w, "With the survival goal %s, if this region is lost:\n%s\n", c.SurvivalGoal, describe(loss))
 
-	other, price := config.GoalRegion, "every write waits for a second region"
+	other, price := config.GoalRegion, ", where every write waits for a second region"
 	if c.SurvivalGoal == config.GoalRegion {
-		other, price = config.GoalNode, "writes need not wait for a second region"
+		other, price = config.GoalNode, ", where a region with two or more nodes writes on its own"
 	}
 	c.SurvivalGoal = other
 	if loss, err := c.RegionLoss(); err == nil {
-		fmt.Fprintf(w, "With --set %s=%s (once the cluster runs, \"phononctl survive %[2]s\"), %s, and:\n%s\n",
-			survivalGoal, other, price, describe(loss))
+		fmt.Fprintf(w, "With --set %s=%s%s:\n%s\n", survivalGoal, other, price, describe(loss))
+	}
+	if mayBeRunning {
+		fmt.Fprintln(w, `That is for a new cluster. "phononctl status" shows the goal of a running one, and "phononctl survive" changes it.`)
 	}
 }

@@ -328,7 +328,7 @@ func summarize(w io.Writer, p *plan, m *certGenerator, known []node, oldRegions 
 				region, region)
 		}
 	}
-	p.describeGoals(w)
+	p.describeGoals(w, len(known) > 0)
 	if addrs := p.sentinels(); addrs != nil {
 		name := cmp.Or(p.Settings["sentinel.names"], config.Default().Sentinel.Names[0])
 		fmt.Fprintf(w, "Sentinel clients use the master name %s at %s.\n", name, strings.Join(addrs, ", "))

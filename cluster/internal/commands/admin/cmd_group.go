@@ -85,7 +85,7 @@ func (c *Commands) showRecovery(p membership.RecoveryPlan) resp.Value {
 		"first", p.First,
 		"shortage", c.shortage(p),
 		"lossless", p.Lossless,
-		"restarted", c.Membership.AwaitsRegion(),
+		"restarted", p.Restarted(),
 	)
 }
 

@@ -65,13 +65,18 @@ func soleRegionWarnings(state *system.State, groups []health.GroupView) (list []
 	return list
 }
 
-// regionLoss says what the loss of each region would do with the current voters.
+// regionLoss says what the loss of each region would do with the voters that are up. It returns "" during an outage,
+// whose cost the recovery states.
 func regionLoss(state *system.State, groups []health.GroupView) string {
+	if !allHaveLeaders(groups) {
+		return ""
+	}
 	voters := map[string][]string{}
 	for _, g := range groups {
 		voters[g.Name] = g.Voters
 	}
-	return metadata.RegionLoss(state, voters)
+	down := slices.DeleteFunc(state.NodeIDs(), func(id string) bool { return !health.Down(groups, id) })
+	return metadata.RegionLoss(state, voters, down)
 }
 
 // whyUnmet explains why a group would not survive a failure that the survival goal covers.

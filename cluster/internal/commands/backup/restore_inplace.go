@@ -27,10 +27,10 @@ func begin(s *system.State, r inPlaceRestore) error {
 	return startInPlace(settingsOf(s), r)
 }
 
-// lastRecovery returns the highest recovery generation of any group. Every recovery from quorum loss raises it.
+// lastRecovery returns the highest recovery generation of any group. Every recovery that may lose writes raises it.
 func lastRecovery(s *system.State) (n uint64) {
 	for _, g := range s.Groups {
-		n = max(n, g.RecoveryGen)
+		n = max(n, g.LastLoss())
 	}
 	return n
 }

@@ -47,7 +47,7 @@ type inPlaceRestore struct {
 	Step     Step // "" if there is no restore
 	ID       string
 	Renewals uint64 // number of lease renewals
-	Recovery uint64 // the highest recovery generation of any group at the start, to detect later recoveries
+	Recovery uint64 // the result of lastRecovery at the start, to detect later recoveries
 	Prefix   string
 }
 

@@ -111,14 +111,19 @@ func (g *GroupView) WhyHidden() string {
 	return ""
 }
 
+const regionRestarted = "its region has restarted, and waits for a node of another region, where the cluster may have " +
+	"been recovered meanwhile; "
+
+func (g *GroupView) awaitsRegion() bool {
+	return slices.ContainsFunc(g.Replicas, func(r Report) bool { return r.Voter && r.AwaitsRegion })
+}
+
 // WhyWaiting explains why a group that has a quorum elects no leader, or returns "".
 func (g *GroupView) WhyWaiting() string {
-	waits := func(r Report) bool { return r.Voter && r.AwaitsRegion }
-	if g.Leader != "" || g.Spare() < 0 || !slices.ContainsFunc(g.Replicas, waits) {
+	if g.Leader != "" || g.Spare() < 0 || !g.awaitsRegion() {
 		return ""
 	}
-	return "its region has restarted, and waits for a node of another region, where the cluster may have been recovered " +
-		`meanwhile; check the network, and only if no recovery has run or will run there, "phononctl node proceed"`
+	return regionRestarted + `check the network, and only if no recovery has run or will run there, "phononctl node proceed"`
 }
 
 // WhyNoLeader explains what to do about a group without a leader. recovery is the advice for the case that its
@@ -133,6 +138,9 @@ func (g *GroupView) WhyNoLeader(recovery string) string {
 	why := fmt.Sprintf("a quorum of its voters %s must be up; ", strings.Join(g.Voters, ", "))
 	if len(g.Voters) == 1 {
 		why = "its only voter " + g.Voters[0] + " must be up; "
+	}
+	if g.awaitsRegion() {
+		why = regionRestarted + why
 	}
 	down := slices.DeleteFunc(slices.Clone(g.DownVoters), func(id string) bool {
 		return slices.Contains(g.Running, id)

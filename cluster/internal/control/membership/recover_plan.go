@@ -27,8 +27,9 @@ type logEnd struct {
 	Position group.Position `json:"position"`
 	Wall     int64          `json:"wall"` // when the last entry was created, in Unix ms
 	// See [group.Group.Electorate].
-	Voters   []string `json:"voters,omitempty"`
-	Changing []string `json:"changing,omitempty"`
+	Voters    []string `json:"voters,omitempty"`
+	Changing  []string `json:"changing,omitempty"`
+	Restarted bool     `json:"restarted,omitempty"` // the replica has known no leader since its node started
 }
 
 // Survivor is a replica that a group could be recovered from.
@@ -47,6 +48,12 @@ type RecoveryPlan struct {
 	Lossless bool
 }
 
+// Restarted reports whether all survivors have restarted since they last had a leader. The group may have been
+// recovered elsewhere while they were down, which their logs do not show.
+func (p RecoveryPlan) Restarted() bool {
+	return !slices.ContainsFunc(p.Survivors, func(s Survivor) bool { return !s.Restarted })
+}
+
 // Decision returns the plan as the metadata records it.
 func (p RecoveryPlan) Decision(s *system.State) metadata.Recovery {
 	up := slices.DeleteFunc(s.NodeIDs(), func(id string) bool { return slices.Contains(p.Unreachable, id) })
@@ -59,7 +66,8 @@ func (m *Membership) PlanRecovery(name string) (RecoveryPlan, error) {
 	return m.completePlan(views, plans, name)
 }
 
-// PlanRecoveries describes the recoveries of all groups that need one, in their order. It changes nothing.
+// PlanRecoveries describes the recoveries of all groups that need one and can have one, in their order. It changes
+// nothing.
 func (m *Membership) PlanRecoveries() (list []RecoveryPlan, err error) {
 	views, plans := m.survey(append([]string{placement.System}, m.State.Regions()...)...)
 	whyNone := errors.New("every group has a leader: there is nothing to recover")
@@ -67,12 +75,8 @@ func (m *Membership) PlanRecoveries() (list []RecoveryPlan, err error) {
 		plan, err := m.completePlan(views, plans, g.Name)
 		switch {
 		case g.Leader != "":
-		case g.Spare() >= 0:
-			whyNone = err
-		case err != nil && len(list) > 0:
-			return nil, fmt.Errorf("%w; to recover another group meanwhile, name it", err)
 		case err != nil:
-			return nil, err
+			whyNone = err
 		default:
 			list = append(list, plan)
 		}
@@ -139,17 +143,16 @@ func (m *Membership) survivors(name string, ask func(node string) bool) Recovery
 	slices.SortStableFunc(p.Survivors, func(a, b Survivor) int {
 		return -cmp.Or(cmp.Compare(a.Position.Term, b.Position.Term), cmp.Compare(a.Position.Index, b.Position.Index))
 	})
-	p.Lossless = m.mayProve(state, name) && holdEverything(p.Survivors)
+	p.Lossless = mayProve(state, name) && !p.Restarted() && holdEverything(p.Survivors)
 	return p
 }
 
-// mayProve reports whether the logs of a group's survivors can show that nothing is lost. They cannot if the group may
-// have been recovered elsewhere: while this region was down, or by a quorum of the system group that this side has
-// given up.
-func (m *Membership) mayProve(s *system.State, name string) bool {
+// mayProve reports whether the logs of a group's survivors can show that nothing is lost. They cannot if an old release
+// may have changed its members, or if the lost side may have a quorum of the system group, and so recover it too.
+func mayProve(s *system.State, name string) bool {
 	sys := s.Group(placement.System)
 	systemMayLive := name != placement.System && sys.RecoveredFrom != "" && !sys.Lossless
-	return s.Features >= feature.Proofs && !m.AwaitsRegion() && !systemMayLive
+	return s.Features >= feature.Proofs && !systemMayLive
 }
 
 // holdEverything reports whether the first of the survivors, which is the most recent, has every committed entry. It
@@ -181,7 +184,9 @@ func (m *Membership) handleLogEnd(name []byte) ([]byte, error) {
 		return nil, err
 	}
 	voters, changing := g.Electorate()
-	return json.Marshal(logEnd{Replica: g.Replica(), Position: at, Wall: wall, Voters: voters, Changing: changing})
+	return json.Marshal(logEnd{
+		Replica: g.Replica(), Position: at, Wall: wall, Voters: voters, Changing: changing, Restarted: !g.SawLeader(),
+	})
 }
 
 // checkRecoverable returns an error if a group needs no recovery. The result first names another group that

@@ -53,7 +53,7 @@ func (m *Membership) SeekRegion() {
 		if m.AwaitsRegion() && time.Since(logged) > joinLogInterval {
 			logged = time.Now()
 			m.Log.Warn("staying out of elections until a node of another region answers, because the cluster may have been " +
-				"recovered there; if it has not, run phononctl node proceed")
+				"recovered there; see phononctl status")
 		}
 	}
 }

@@ -31,14 +31,14 @@ func ResilienceWarnings(s *system.State, mirrors HasMirror) []string {
 }
 
 // RegionLoss is [placement.Placement.RegionLoss] for a running cluster. voters holds the nodes that vote in each group.
-func RegionLoss(s *system.State, voters map[string][]string) string {
+func RegionLoss(s *system.State, voters map[string][]string, down []string) string {
 	list := groups(s)
 	for i, g := range list {
 		list[i].Voters, list[i].Learners = voters[g.Name], slices.Concat(g.Voters, g.Learners)
 	}
 	nodes := PlacementNodes(s.Nodes, s.Witnesses, func(string) bool { return false })
 	p := placement.Existing(nodes, s.Homes(), placement.Goal(s.Goal), list)
-	return p.RegionLoss(func(group string) bool { return ownsKeys(s, group) })
+	return p.RegionLoss(func(group string) bool { return ownsKeys(s, group) }, down...)
 }
 
 // SoleCopiers returns the nodes whose failure would stall a mirror. [ResilienceWarnings] includes them.

@@ -278,3 +278,19 @@ func TestDescribeChangesListsReplicaAndRegionChanges(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestLastLossSkipsLosslessRecoveries(t *testing.T) {
+	s := newState(t, "a1", "a2", "b1", "b2")
+	var want uint64
+	for _, lossless := range []bool{true, false, true, true, false} {
+		if err := RecoverGroup(s, "a", Recovery{Replica: "b1", Up: []string{"b1", "b2"}, Lossless: lossless}, noMirrors); err != nil {
+			t.Fatal(err)
+		}
+		if !lossless {
+			want = s.Group("a").RecoveryGen
+		}
+		if got := s.Group("a").LastLoss(); got != want {
+			t.Errorf("LastLoss = %d in generation %d, want %d", got, s.Group("a").RecoveryGen, want)
+		}
+	}
+}

@@ -57,11 +57,15 @@ func RecoverGroup(s *system.State, name string, r Recovery, mirrors HasMirror) e
 		void.Last = s.LastNumber
 		s.VoidNumbers = append(s.VoidNumbers, void)
 	}
+	earlier := g.LastLoss()
+	g.Lossless, g.EarlierLoss = r.Lossless, 0
+	if r.Lossless {
+		g.EarlierLoss = earlier
+	}
 	// All replicas get new numbers, and the first of them is the recovery generation. So any replica with a lower
 	// number predates the recovery: see [ReplicaOutdated].
 	g.RecoveryGen = s.LastNumber + 1
 	g.RecoveredFrom = from
-	g.Lossless = r.Lossless
 	for _, node := range g.Replicas() {
 		number(s, g, node)
 	}
@@ -79,7 +83,6 @@ func ReplanRecovered(s *system.State, up []string, mirrors HasMirror) error {
 	if RecoveryComplete(s, up) {
 		for _, name := range recovered {
 			s.Group(name).RecoveredFrom = ""
-			s.Group(name).Lossless = false
 		}
 		return plan(s, mirrors, recovered...)
 	}

@@ -51,6 +51,9 @@ func (e *Elections) Leader() string {
 	return placement.ReplicaNode(string(id))
 }
 
+// SawLeader reports whether the group has had a leader, as far as this replica knows, since it started.
+func (e *Elections) SawLeader() bool { return e.sawLeader.Load() }
+
 // WatchLeader handles the changes of leader that raft reports, until the group stops.
 func (e *Elections) WatchLeader() {
 	ch := make(chan raft.Observation, 1)
