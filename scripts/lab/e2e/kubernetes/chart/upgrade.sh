@@ -14,23 +14,24 @@ test_an_upgrade_from_0_5_0_changes_no_object() {
 	follow_notes
 	snapshot >before
 	for values in --reuse-values --reset-values; do
-		apply "$chart" phonond $values
+		apply "$chart" phonond $values --set maxMemory=400mb # its default then
 		snapshot | diff before - || fail "the upgrade with $values has changed an object"
 	done
 	check_node phonond
 }
 
-test_an_upgrade_of_regions_from_0_5_0_changes_only_the_mounted_keys() {
+test_an_upgrade_of_regions_from_0_5_0_changes_only_the_mounted_keys_and_the_budgets() {
 	cat >regions.yaml <<-'END'
 		regions:
 		- {name: east, size: 2, nodeSelector: {topology.kubernetes.io/region: us-east-1}, domain: locks.svc.east.example}
 		- {name: west, size: 2, domain: locks.svc.west.example}
 		- {name: north, size: 1, domain: locks.svc.north.example}
 		flags: [--survival-goal=region, --witness-regions=north]
+		maxMemory: 400mb
 		tls: {clients: mutual}
 		backup: {upload: 'rclone copy "$1" offsite:backups', image: phonond-rclone, envSecret: bucket}
 	END
-	local volume='s/"name":"secrets","\(secret\|projected\)":.*}\]}},"updateStrategy"/"updateStrategy"/'
+	local volume='s/"name":"secrets","\(secret\|projected\)":.*}\]}},"updateStrategy"/"updateStrategy"/; s/"maxUnavailable":.//'
 	# Helm 3 applies on the client, and Helm 4 on the server.
 	local -A server_side=([east]=true [west]=false [north]=true)
 	for region in east west north; do
