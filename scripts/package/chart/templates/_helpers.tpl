@@ -68,7 +68,7 @@ or is the next argument, and the last occurrence counts. The schema admits only 
 {{- $flag := print $pending . }}
 {{- $pending = "" }}
 {{- if regexMatch `^-.*=` $flag }}
-{{- $parts := regexReplaceAll `^--?` $flag "" | splitn "=" 2 }}
+{{- $parts := trimPrefix "--" $flag | splitn "=" 2 }}
 {{- $_ := set $flags $parts._0 $parts._1 }}
 {{- else if hasPrefix "-" $flag }}
 {{- $pending = print $flag "=" }}

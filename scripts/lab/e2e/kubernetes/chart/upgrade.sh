@@ -78,7 +78,7 @@ test_an_upgrade_keeps_the_files_that_the_values_name_indirectly() {
 		check_node phonond
 	done <<-'END'
 		flags: [--config, /secrets/more.yaml]
-		flags: [-config=/secrets/more.yaml]
+		flags: [--config=/secrets/more.yaml]
 		flags: ['--mirror={west: {addresses: [a], password_file: /secrets/$(NAMESPACE)}}']
 		extraEnvFrom: [{configMapRef: {name: settings}}]
 		extraEnv: [{name: PHONOND_MIRROR, valueFrom: {secretKeyRef: {name: settings, key: mirror}}}]
