@@ -182,7 +182,7 @@ func (t *txn) commitKeys() {
 		c.record.Value = c.record.Compact(m.cfg.PackedElements)
 		shared = shared || !c.record.IsString() && t.shares(c)
 		d.put(c.key, c.old, c.record)
-		m.sum.stored(c.db, c.key, &c.record)
+		m.sum.stored(c.db, c.key, &c.record, m.legacyHashesWholeStrings())
 		m.keyChanged(c.db, c.key, c.old, false, t.trackingID)
 	}
 	// After a command such as COPY, two keys share the tree nodes of a collection. Raising sharedVersion keeps later

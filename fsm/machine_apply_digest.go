@@ -86,7 +86,12 @@ func (d *digest) string(s string) {
 	d.spill()
 }
 
-func (d *digest) stored(db int, key string, e *record) {
+// hashedTail is how much of a long string's end is hashed, with its length. Hashing all of it would make APPEND or
+// EXPIRE pay for its size. The calls, which are hashed too, determine the rest.
+const hashedTail = 256
+
+// stored adds a key that a command has stored. wholeStrings makes it hash all of a long string.
+func (d *digest) stored(db int, key string, e *record, wholeStrings bool) {
 	d.buf = append(d.buf, digestStored, byte(db), byte(e.Kind()))
 	d.string(key)
 	d.buf = binary.BigEndian.AppendUint64(d.buf, uint64(e.expiry()))
@@ -97,6 +102,9 @@ func (d *digest) stored(db int, key string, e *record) {
 		d.buf = binary.AppendUvarint(d.buf, uint64(e.Object().Len()))
 	case d.skipLongStrings && len(e.Str()) > spillAt:
 		d.buf = binary.AppendUvarint(d.buf, uint64(len(e.Str())))
+	case !wholeStrings && len(e.Str()) > spillAt:
+		d.number(uint64(len(e.Str())))
+		d.string(e.Str()[len(e.Str())-hashedTail:])
 	default:
 		d.string(e.Str())
 	}

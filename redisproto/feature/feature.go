@@ -14,7 +14,8 @@
 //     reply of AGG.GET; the page of AGG.PEEK
 //   - Level 9, for Pub/Sub: "message.put"; broadcasts with positions
 //   - Level 10: log entry 2, with an allowance; large calls are postponed while their proposer has many unacknowledged
-//     replies, or their entry has allocated much; the request "acknowledge"
+//     replies, or their entry has allocated much; the request "acknowledge"; the digest covers only the length and
+//     the end of a long string
 //   - Level 10, for SORT with patterns: its migration number counts in the log; an in-place restore fences it
 //   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, SAMPLES in
 //     AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows;

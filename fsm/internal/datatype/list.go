@@ -2,6 +2,7 @@ package datatype
 
 import (
 	"math"
+	"slices"
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
@@ -209,16 +210,15 @@ func lremCmd(t Tx, args [][]byte) resp.Value {
 		return resp.ErrWrongType
 	}
 	element, limit := string(args[3]), count
-	var found []int // positions of the matches, in search order
+	found, first, last := int64(0), l.Len(), 0 // the number of matches, and their lowest and highest positions
 	looked := int64(0)
 	visit := func(i int, e string) bool {
 		looked++
 		scanned(t, looked)
 		if e == element {
-			t.Charge(elementBytes)
-			found = append(found, i)
+			found, first, last = found+1, min(first, i), max(last, i)
 		}
-		return limit == 0 || int64(len(found)) < limit
+		return limit == 0 || found < limit
 	}
 	if count < 0 {
 		limit = -count
@@ -229,20 +229,30 @@ func lremCmd(t Tx, args [][]byte) resp.Value {
 	} else {
 		l.Each(0, visit)
 	}
-	if len(found) == 0 {
+	if found == 0 {
 		return resp.Int(0)
 	}
-	t.Charge(int64(l.Len()-len(found)) * treeBytes)
-	gone := make(map[int]bool, len(found))
-	for _, i := range found {
-		gone[i] = true
+	// All matches between first and last go, and they are the innermost of the spliced elements.
+	l = splice(t, l, first, last+1, func(elements []string) []string {
+		outer := len(elements) - (last + 1 - first)
+		inner := slices.DeleteFunc(elements[outer:], func(e string) bool { return e == element })
+		return elements[:outer+len(inner)]
+	})
+	t.SetObject(args[1], l, "lrem")
+	return resp.Int64(found)
+}
+
+// splice returns an edited list: see [object.List.Splice]. It takes the elements from one position up to another, and
+// those between them and the nearer end.
+func splice(t Tx, l object.List, from, to int, change func(elements []string) []string) object.List {
+	at, n := object.Left, to
+	if l.Len()-from < to {
+		at, n = object.Right, l.Len()-from
 	}
-	t.SetObject(args[1], l.Rebuild(func(i int, e string, put func(string)) {
-		if !gone[i] {
-			put(e)
-		}
-	}), "lrem")
-	return resp.Int(len(found))
+	t.Charge(int64(n) * treeBytes)
+	l = edit(t, l)
+	l.Splice(at, n, change)
+	return l
 }
 
 // linsertCmd implements LINSERT key BEFORE|AFTER pivot element.
@@ -258,27 +268,23 @@ func linsertCmd(t Tx, args [][]byte) resp.Value {
 	case l.Len() == 0:
 		return resp.Int(0)
 	}
-	t.Charge(int64(l.Len()) * treeBytes)
-	pivot, done := string(args[3]), false
-	r := l.Rebuild(func(_ int, e string, put func(string)) {
-		if done || e != pivot {
-			put(e)
-			return
+	pivot, at := string(args[3]), -1
+	l.Each(0, func(i int, e string) bool {
+		scanned(t, int64(i)+1)
+		if e == pivot {
+			at = i
 		}
-		done = true
-		if after {
-			put(e)
-			put(string(args[4]))
-		} else {
-			put(string(args[4]))
-			put(e)
-		}
+		return at < 0
 	})
-	if !done {
+	if at < 0 {
 		return resp.Int(-1)
 	}
-	t.SetObject(args[1], r, "linsert")
-	return resp.Int(r.Len())
+	if after {
+		at++
+	}
+	l = splice(t, l, at, at, func(elements []string) []string { return append(elements, string(args[4])) })
+	t.SetObject(args[1], l, "linsert")
+	return resp.Int(l.Len())
 }
 
 // ltrimCmd implements LTRIM key start stop.

@@ -1,6 +1,7 @@
 package object
 
 import (
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -71,7 +72,7 @@ func (l List) unpack() {
 
 func (l List) compact(limit int) handle {
 	if l.Large() && hasShrunk(l.Len(), l.weight()-int64(l.Len())*heapsize.Element, limit) {
-		l = l.Rebuild(func(_ int, element string, put func(string)) { put(element) })
+		l = l.rebuild()
 	}
 	switch {
 	case l.Large():
@@ -143,6 +144,18 @@ func (l List) Pop(at End) (element string) {
 	}
 	d.bytes -= elementWeight(element)
 	return element
+}
+
+// Splice edits the n elements of a writable list that are nearest to an end. change gets them in their order from that
+// end, and returns their replacements. The other elements are not touched.
+func (l List) Splice(at End, n int, change func(elements []string) []string) {
+	elements := make([]string, n, n+1)
+	for i := range elements {
+		elements[i] = l.Pop(at)
+	}
+	for _, element := range slices.Backward(change(elements)) {
+		l.Push(at, element)
+	}
 }
 
 // At returns the element at a position. Negative positions count from the end.
@@ -221,11 +234,11 @@ func elementWeight(element string) int64 { return heapsize.Element + heapsize.Te
 
 func (l List) Bytes() int64 { return heapsize.List + l.weight() }
 
-// Rebuild returns a new list. For each element of l, in order, f calls put with the elements that replace it.
-func (l List) Rebuild(f func(i int, element string, put func(string))) List {
+// rebuild returns a new list with the same elements, which is packed if they fit.
+func (l List) rebuild() List {
 	r := NewList()
-	l.Each(0, func(i int, element string) bool {
-		f(i, element, r.append)
+	l.Each(0, func(_ int, element string) bool {
+		r.append(element)
 		return true
 	})
 	return r
