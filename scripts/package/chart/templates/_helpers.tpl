@@ -58,7 +58,7 @@ nodes, whose groups have their voters at home. Fewer than three nodes can spare 
 {{- end }}
 
 {{- /*
-The flags in a list of arguments, by name, as the server parses them: a flag has one or two dashes, its value follows "="
+The flags in a list of arguments, by name, as the server parses them: a flag's value follows "="
 or is the next argument, and the last occurrence counts. The schema admits only --name=value, but Helm can skip it.
 */}}
 {{- define "phonond.flags" }}
