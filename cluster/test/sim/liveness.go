@@ -92,8 +92,9 @@ func (r *run) awaitProgress(faulty, abandoned []string) {
 				r.monitor.violation("no progress with a quorum: %v are connected and healthy for %v, without %v: %v",
 					healthy, availableWithin, faulty, err)
 			}
-			// A region that has restarted on its own waits for the operator.
-			if !slices.ContainsFunc(healthy, func(other string) bool { return regionOf(other) != regionOf(name) }) {
+			// A region that has restarted on its own waits for the operator. A node that has left cannot vouch for another.
+			vouches := func(other string) bool { return regionOf(other) != regionOf(name) && r.monitor.holdsMetadata(other) }
+			if !slices.ContainsFunc(healthy, vouches) {
 				_, _ = r.operator(name)("PHONON.NODE", "PROCEED")
 			}
 			time.Sleep(200 * time.Millisecond)
