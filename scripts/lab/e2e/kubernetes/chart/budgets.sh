@@ -112,5 +112,6 @@ test_the_update_script_replaces_pods_that_no_drain_may_evict() {
 	[[ $(evict phonond-west-0) == *'would violate'* ]] || fail "an eviction is not refused"
 	apply "$chart" phonond-west -f regions.yaml --set region=west --set image=next
 	run 'update.sh phonond-west'
-	expect pods '{.items[*]..image}' 'next next'
+	expect pod/phonond-west-0 '{.spec.containers[0].image}' next
+	expect pod/phonond-west-1 '{.spec.containers[0].image}' next
 }
