@@ -157,7 +157,7 @@ func parseLockFilter(args [][]byte) (f lockFilter, errReply resp.Value) {
 func (f *lockFilter) listed(v *view, e *record, l *lock) bool {
 	switch {
 	case !e.IsString(),
-		e.lock() == nil && len(e.Str()) > maxMeta, // a string this long is data, not a lock owner's name
+		e.lock() == nil && e.StrLen() > maxMeta, // a string this long is data, not a lock owner's name
 		f.noTTL && e.expiry() != 0:
 		return false
 	case f.older < 0:

@@ -7,6 +7,7 @@ import (
 	"phonond/fsm/internal/codec"
 	"phonond/fsm/internal/expiry"
 	"phonond/fsm/internal/holder"
+	"phonond/fsm/internal/object"
 )
 
 // plainLock records which client stored a string with SET NX, SETNX or a lock script, and when. Clients use
@@ -46,8 +47,8 @@ func (t *txn) setPlainLock(key []byte, s string, at expiry.Time) {
 // plainLockAfter returns the key's plainLock after a command stores the string s with the given deadline; e is
 // the previous record. The string names the lock's owner, so changing it drops the plainLock. Replacing one
 // deadline with another counts as a renewal.
-func (e *record) plainLockAfter(s string, at expiry.Time) *plainLock {
-	if e.plain() == nil || e.Str() != s {
+func (e *record) plainLockAfter(s object.Value, at expiry.Time) *plainLock {
+	if e.plain() == nil || e.Str() != s.Str() {
 		return nil
 	}
 	if e.expiry() == 0 || at == 0 {

@@ -259,17 +259,15 @@ func refReleaseNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return resp.Value{}, false
 	}
 	executing := v.lockOfMode(r.completions(), completions)
-	for i, c := range v.completions(r) {
-		if c.last != process {
-			continue
-		}
-		token := uint64(0)
-		if x := executing.executor(); i == 0 && x != nil && x.Owner == process {
-			token = x.Token
-		}
-		return releaseReply(h.Len(), true, c, token), true
+	c, oldest, found := v.completionBy(r, process)
+	if !found {
+		return resp.NullArray, true
 	}
-	return resp.NullArray, true
+	token := uint64(0)
+	if x := executing.executor(); oldest && x != nil && x.Owner == process {
+		token = x.Token
+	}
+	return releaseReply(h.Len(), true, c, token), true
 }
 
 // completionClaim holds the arguments of REF.WAITLAST, which asks for the right to store a final payload.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -199,6 +200,29 @@ func (v *view) oldestCompletion(r resource) (c completion, ok bool) {
 		return v.completions(r)[0], true
 	}
 	return v.readCompletion(h, oldest, prefix), true
+}
+
+// completionBy returns the oldest pending payload whose last reference a process has released, without decoding the
+// others. oldest reports whether none precedes it.
+func (v *view) completionBy(r resource, process string) (c completion, oldest, found bool) {
+	h, _ := get[object.Hash](v, r.completions())
+	var field []byte
+	first := uint64(math.MaxUint64)
+	v.eachGeneration(h, func(generation uint64, prefix string) bool {
+		first = min(first, generation)
+		if found && generation >= c.generation {
+			return true
+		}
+		field = append(append(field[:0], prefix...), ".last"...)
+		if last, _ := h.Get(field); last == process {
+			c, found = completion{generation: generation, prefix: prefix}, true
+		}
+		return true
+	})
+	if !found {
+		return c, false, false
+	}
+	return v.readCompletion(h, c.generation, c.prefix), c.generation == first, true
 }
 
 // completions returns the final payloads of a resource that wait to be stored, oldest first.

@@ -44,7 +44,7 @@ var jobCommands = cmddef.Group("reference",
 		Flags(command.NoScript|command.NoMulti).MoreKeys(refKeys).Complexity("O(C*log(C))"),
 	read(refRecords, -1, 0, refRecordsCmd, "[STATE state] [TYPE name] [PREFIX prefix] [COUNT count]",
 		"Lists unstored records, with their states, ages and errors.").
-		Flags(command.NoScript|command.NoMulti).Scatter(command.AllGroups).Complexity("O(M)"),
+		Flags(command.NoScript|command.NoMulti).Scatter(command.AllGroups).Complexity("O(M), with a filter O(N)"),
 )
 
 const unlimitedAttempts = math.MaxInt64

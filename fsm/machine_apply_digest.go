@@ -100,11 +100,11 @@ func (d *digest) stored(db int, key string, e *record, wholeStrings bool) {
 	switch {
 	case !e.IsString():
 		d.buf = binary.AppendUvarint(d.buf, uint64(e.Object().Len()))
-	case d.skipLongStrings && len(e.Str()) > spillAt:
-		d.buf = binary.AppendUvarint(d.buf, uint64(len(e.Str())))
-	case !wholeStrings && len(e.Str()) > spillAt:
-		d.number(uint64(len(e.Str())))
-		d.string(e.Str()[len(e.Str())-hashedTail:])
+	case d.skipLongStrings && e.StrLen() > spillAt:
+		d.buf = binary.AppendUvarint(d.buf, uint64(e.StrLen()))
+	case !wholeStrings && e.StrLen() > spillAt:
+		d.number(uint64(e.StrLen()))
+		d.string(e.Substr(e.StrLen()-hashedTail, e.StrLen()))
 	default:
 		d.string(e.Str())
 	}

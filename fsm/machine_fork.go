@@ -144,7 +144,7 @@ func (m *machine) readElements(c *command.Call) int {
 		case e.lock() != nil:
 			n += e.lock().holders.Len()
 		default:
-			n += len(e.Str()) / bytesPerElement
+			n += e.StrLen() / bytesPerElement
 		}
 	}
 	return n

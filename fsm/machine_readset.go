@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"phonond/fsm/internal/dict"
+	"phonond/fsm/internal/object"
 	"phonond/fsm/oplog"
 	"phonond/redisproto/command"
 )
@@ -147,7 +148,7 @@ func (v *view) expired(e *record) bool { return v.untracked.expired(e) }
 func (v *view) inScript() bool { return v.untracked.scripted }
 
 // extend appends to a string. It uses the machine only for spare buffers, which do not affect the result.
-func (t *txn) extend(s string, more []byte) string {
+func (t *txn) extend(s *object.Value, more []byte) object.Value {
 	return t.untracked.appendBuffers.extend(&t.view, s, more)
 }
 

@@ -47,7 +47,7 @@ func (e *record) bytes(key string) int64 {
 		n += heapsize.Member // the key's entry in the lock index
 	}
 	if e.IsString() {
-		return n + heapsize.Text(e.Str())
+		return n + heapsize.TextOf(e.StrLen())
 	}
 	return n + e.Object().Bytes()
 }

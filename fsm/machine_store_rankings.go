@@ -89,7 +89,7 @@ func lockRank(key string, e *record) int64 {
 		return rankNotHeld
 	case e.lock() != nil:
 		since = e.lock().holders.First().Since
-	case len(e.Str()) > maxMeta:
+	case e.StrLen() > maxMeta:
 		return 0
 	case e.plain() != nil:
 		since = e.plain().since

@@ -164,7 +164,7 @@ func (t *txn) putIn(db int, key []byte, e record) {
 			e.token = t.keyToken()
 		}
 		if e.IsString() {
-			has.plain = old.plainLockAfter(e.Str(), has.expiry)
+			has.plain = old.plainLockAfter(e.Value, has.expiry)
 		}
 		if old.lock() != nil && old.lock().mode == references && e.Kind() == object.KindHash {
 			has.lock = old.lock()
@@ -247,7 +247,7 @@ func (t *txn) setExpiry(key []byte, x expiry.Time) {
 		t.delete(key)
 		return
 	}
-	has := extras{expiry: x, lock: e.lock(), plain: e.plainLockAfter(e.Str(), x)}
+	has := extras{expiry: x, lock: e.lock(), plain: e.plainLockAfter(e.Value, x)}
 	// For a lock or semaphore, the new expiry applies to the grants. The key outlives them by the lock delay.
 	if has.lock != nil && e.IsString() {
 		has.lock = t.expiringAt(has.lock, at)

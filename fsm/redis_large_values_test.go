@@ -94,3 +94,77 @@ func TestDigestCoversTheEndOfALongStringAndAllOfItBeforeLevel10(t *testing.T) {
 		}
 	}
 }
+
+// One machine reads the whole string after each edit, so it never has patches.
+func TestPatchedStringsEqualPlainOnes(t *testing.T) {
+	const size = 40_000
+	rng := rand.New(rand.NewPCG(3, 4))
+	patched, plain := newHarness(t), newHarness(t)
+	length := size
+	// Most positions are in a small area or near the end, so that edits overlap, and the string grows.
+	at := func(unit int) string {
+		return fmt.Sprint([]int{0, 20_000, length - 20}[rng.IntN(3)]*unit + rng.IntN(40*unit))
+	}
+	text := func() string { return strings.Repeat(fmt.Sprint(rng.IntN(10)), rng.IntN(30)) }
+	integer := func() string { return fmt.Sprint("i", 1+rng.IntN(64)) }
+	small := func() string { return fmt.Sprint(rng.IntN(2)) }
+	commands := []func() []string{
+		func() []string { return []string{"SETBIT", "k", at(8), small()} },
+		func() []string { return []string{"SETRANGE", "k", at(1), text()} },
+		func() []string { return []string{"APPEND", "k", text()} },
+		func() []string {
+			return []string{"BITFIELD", "k", "INCRBY", integer(), at(8), small(), "GET", integer(), at(8), "SET", "u1", at(8), small()}
+		},
+		func() []string { return []string{"BITFIELD_RO", "k", "GET", integer(), at(8)} },
+		func() []string { return []string{"GETBIT", "k", at(8)} },
+		func() []string { return []string{"GETRANGE", "k", "-50", "-1"} },
+		func() []string {
+			return []string{"BITCOUNT", "k", fmt.Sprint(rng.IntN(99)), fmt.Sprint(rng.IntN(400)), "BIT"}
+		},
+		func() []string { return []string{"BITPOS", "k", small(), "20000", "20030"} },
+		func() []string { return []string{"EXPIRE", "k", "1000"} },
+	}
+	for _, r := range []*harness{patched, plain} {
+		r.do("SET", "k", strings.Repeat("\x5a", size))
+	}
+	type version struct {
+		fork Fork
+		text string
+	}
+	var earlier []version
+	for i := range 5000 {
+		args := commands[rng.IntN(len(commands))]()
+		wantReply(t, patched.do(args...), plain.do(args...))
+		text := plain.m.Read(callOf(0, "GET", "k")).Str
+		if length = len(text); patched.m.Digest() != plain.m.Digest() {
+			t.Fatalf("the digests differ after %q", args)
+		}
+		if i%100 == 0 {
+			earlier = append(earlier, version{patched.m.Fork(patched.clock, testWall+patched.clock), text})
+		}
+	}
+	for i, v := range earlier {
+		if v.fork.Read(callOf(0, "GET", "k")).Str != v.text {
+			t.Fatalf("later edits have changed the string of fork %d", i)
+		}
+	}
+}
+
+func TestEditsOfALongStringRarelyCopyIt(t *testing.T) {
+	const size, edits = 1 << 20, 1000
+	for _, args := range []string{"SETBIT k %d7 1", "SETRANGE k %d y", "APPEND k %d", "BITFIELD k INCRBY u8 %d 1"} {
+		r := newHarness(t)
+		r.do("SET", "k", strings.Repeat("\x00", size))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range edits {
+			r.do(strings.Fields(fmt.Sprintf(args, i))...)
+			r.do("GETBIT", "k", "5")
+			r.do("STRLEN", "k")
+			r.do("EXPIRE", "k", "1000")
+		}
+		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > edits*size/25 {
+			t.Errorf("%s allocates %d bytes a call", args, (after.TotalAlloc-before.TotalAlloc)/edits)
+		}
+	}
+}

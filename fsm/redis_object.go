@@ -43,7 +43,7 @@ func objectEncodingCmd(v *view, args [][]byte) resp.Value {
 	if !e.IsString() {
 		return resp.Str(datatype.EncodingOf(e.Object(), p))
 	}
-	return resp.Str(stringEncoding(e.Str(), how))
+	return resp.Str(stringEncoding(e.Substr(0, min(e.StrLen(), embeddedBytes+1)), how)) // any longer string is raw
 }
 
 // objectRefcountCmd implements OBJECT REFCOUNT key.

@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/datatype"
 	"phonond/fsm/internal/numeric"
+	"phonond/fsm/internal/object"
 	"phonond/redisproto/resp"
 )
 
@@ -87,28 +88,29 @@ func incrbyfloatCmd(t *txn, args [][]byte) resp.Value {
 
 // appendCmd implements APPEND key value.
 func appendCmd(t *txn, args [][]byte) resp.Value {
-	s, found, ok := getString(&t.view, args[1])
+	s, found, ok := datatype.StringValue(typeView{&t.view}, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
-	case len(s)+len(args[2]) > MaxString:
+	case s.StrLen()+len(args[2]) > MaxString:
 		return resp.ErrStringTooLong
 	}
-	how := storedWhole
+	extended := record{Value: t.extend(s, args[2]), revision: storedWhole}
 	if found {
-		how = editedInPlace
+		extended.revision = editedInPlace
 	}
-	t.replaceString(args[1], t.extend(s, args[2]), how, "append")
-	return resp.Int(len(s) + len(args[2]))
+	t.replace(args[1], extended)
+	t.notify(EventString, "append", args[1])
+	return resp.Int(extended.StrLen())
 }
 
 // strlenCmd implements STRLEN key.
 func strlenCmd(v *view, args [][]byte) resp.Value {
-	s, _, ok := getString(v, args[1])
+	s, _, ok := datatype.StringValue(typeView{v}, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	return resp.Int(len(s))
+	return resp.Int(s.StrLen())
 }
 
 // setrangeCmd implements SETRANGE key offset value.
@@ -120,20 +122,23 @@ func setrangeCmd(t *txn, args [][]byte) resp.Value {
 	case offset < 0:
 		return resp.ErrOffsetRange
 	}
-	s, _, ok := getString(&t.view, args[1])
+	v := typeView{&t.view}
+	s, _, ok := datatype.StringValue(v, args[1])
 	part := args[3]
 	switch {
 	case !ok:
 		return resp.ErrWrongType
 	case len(part) == 0:
-		return resp.Int(len(s))
+		return resp.Int(s.StrLen())
 	case offset > MaxString-int64(len(part)):
 		return resp.ErrStringTooLong
 	}
-	b := datatype.ZeroExtend(typeView{&t.view}, s, int(offset)+len(part))
-	copy(b[offset:], part)
-	t.replaceString(args[1], unsafeString(b), editedInPlace, "setrange")
-	return resp.Int(len(b))
+	d := datatype.Draft(v, s, int(offset)+len(part), 1, len(part))
+	d.Write(int(offset), part)
+	edited := record{Value: d.Value(), revision: editedInPlace}
+	t.replace(args[1], edited)
+	t.notify(EventString, "setrange", args[1])
+	return resp.Int(edited.StrLen())
 }
 
 // getrangeCmd implements:
@@ -145,24 +150,25 @@ func getrangeCmd(v *view, args [][]byte) resp.Value {
 	if !ok {
 		return resp.ErrNotInteger
 	}
-	s, _, ok := getString(v, args[1])
+	s, _, ok := datatype.StringValue(typeView{v}, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	if start < 0 && stop < 0 && start > stop || s == "" {
+	size := s.StrLen()
+	if start < 0 && stop < 0 && start > stop || size == 0 {
 		return resp.Str("")
 	}
 	// A negative end before the start of the string clamps to the first byte, whereas for lists it yields an
 	// empty range.
 	if stop < 0 {
-		stop = max(stop+int64(len(s)), 0)
+		stop = max(stop+int64(size), 0)
 	}
-	from, to := cmdarg.ClampRange(start, stop, len(s))
+	from, to := cmdarg.ClampRange(start, stop, size)
 	if from > to {
 		return resp.Str("")
 	}
-	part := s[from : to+1]
-	if len(part) < len(s)/2 { // a reply counts only its length, so it must not keep an old value alive
+	part := s.Substr(from, to+1)
+	if len(part) < size/2 { // a reply counts only its length, so it must not keep an old value alive
 		v.charge(int64(len(part)))
 		part = strings.Clone(part)
 	}
@@ -170,7 +176,7 @@ func getrangeCmd(v *view, args [][]byte) resp.Value {
 }
 
 // appendBuffers tracks the spare capacity behind long strings built by APPEND, so that repeated calls in one
-// entry or script do not copy the string each time.
+// entry or script do not copy the string each time. A few calls do not pay for a buffer, so the first ones add patches.
 //
 // Earlier strings share the buffer, but their bytes never change. Clones start without buffers, so they copy a
 // string before appending to it. Charges depend on which strings have a buffer, so that must not depend on capacities,
@@ -178,21 +184,29 @@ func getrangeCmd(v *view, args [][]byte) resp.Value {
 type appendBuffers struct {
 	byAddress map[*byte][]byte // all bytes written so far to the buffer at a string's address
 	bytes     int              // their lengths
+	patches   int              // the calls that have added a patch
 }
 
 const (
 	// minAppendBuffer is the length from which APPEND gives a string spare capacity.
 	minAppendBuffer = 1024
+	// patchingAppends is the number of calls that add a patch.
+	patchingAppends = 64
 	// maxAppendBuffers bounds [appendBuffers.bytes], because a buffer stays there after its key has been overwritten.
 	maxAppendBuffers = 2 * MaxString
 )
 
-// extend returns s followed by more. It charges v if it copies s, except when a buffer grows, which is amortized.
-func (a *appendBuffers) extend(v *view, s string, more []byte) string {
-	if len(s) < minAppendBuffer {
-		v.charge(int64(len(s)))
-		return s + string(more)
+// extend returns a string followed by more. It charges v for a copy, except when a buffer grows, which is amortized.
+func (a *appendBuffers) extend(v *view, value *object.Value, more []byte) object.Value {
+	if n := value.StrLen(); n < minAppendBuffer || a.patches < patchingAppends {
+		if n >= minAppendBuffer {
+			a.patches++
+		}
+		d := datatype.Draft(typeView{v}, value, n+len(more), 1, len(more))
+		d.Write(n, more)
+		return d.Value()
 	}
+	s := value.Str()
 	at := unsafe.StringData(s)
 	b := a.byAddress[at]
 	if len(b) == len(s) { // s ends where the buffer ends, so append in place
@@ -205,11 +219,11 @@ func (a *appendBuffers) extend(v *view, s string, more []byte) string {
 	}
 	b = append(b, more...)
 	if a.byAddress == nil || a.bytes+len(b) > maxAppendBuffers {
-		*a = appendBuffers{byAddress: map[*byte][]byte{}}
+		a.byAddress, a.bytes = map[*byte][]byte{}, 0
 	}
 	a.byAddress[unsafe.SliceData(b)] = b
 	a.bytes += len(b)
-	return unsafeString(b)
+	return object.Text(unsafeString(b))
 }
 
 // unsafeString returns a string that aliases b, which must not change while the string is in use.

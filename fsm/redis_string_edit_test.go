@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,14 +53,18 @@ func TestOverwrittenStringsAreNotKeptAlive(t *testing.T) {
 func TestAppendDoesNotAffectStringsSharingBuffer(t *testing.T) {
 	r := newHarness(t)
 	long := strings.Repeat("x", minAppendBuffer)
-	replies := r.run(callOf(0, "APPEND", "k", long), callOf(0, "APPEND", "k", "1"), callOf(0, "APPEND", "k", "2"),
+	warmUp := slices.Repeat([]command.Call{callOf(0, "APPEND", "other", long)}, patchingAppends+1)
+	replies := r.run(append(warmUp, callOf(0, "APPEND", "k", long), callOf(0, "APPEND", "k", "1"), callOf(0, "APPEND", "k", "2"),
 		callOf(0, "COPY", "k", "copy"), callOf(0, "GET", "k"), callOf(0, "APPEND", "k", "3"), callOf(0, "APPEND", "copy", "4"),
-		callOf(0, "APPEND", "k", "5"), callOf(0, "APPEND", "copy", "6"), callOf(0, "GET", "k"), callOf(0, "GET", "copy"))
+		callOf(0, "APPEND", "k", "5"), callOf(0, "APPEND", "copy", "6"), callOf(0, "GET", "k"), callOf(0, "GET", "copy"))...)[len(warmUp):]
 	wantReply(t, replies[4], resp.Str(long+"12"))
 	wantReply(t, replies[9], resp.Str(long+"1235"))
 	wantReply(t, replies[10], resp.Str(long+"1246"))
 
 	fork := r.m.Fork(r.clock, testWall+r.clock)
+	for _, c := range warmUp {
+		fork.Try(c)
+	}
 	fork.Try(callOf(0, "APPEND", "k", "a"))
 	fork.Try(callOf(0, "APPEND", "k", "b"))
 	second := fork.Copy()

@@ -3,6 +3,7 @@ package datatype
 import (
 	"bytes"
 	"math"
+	"slices"
 
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/numeric"
@@ -62,23 +63,26 @@ func bitfieldCmd(t Tx, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
-	s, _, ok := getString(t, args[1])
+	s, _, ok := StringValue(t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
 	if size == 0 {
 		return readBitfield(s, ops)
 	}
-	// The string grows to its new size even when no operation changes a bit.
-	b := ZeroExtend(t, s, int(size))
+	d := Draft(t, s, int(size), len(ops), len(ops)*len(bitWindow{}))
 	replies := make([]resp.Value, len(ops))
 	written := false
 	for i, op := range ops {
-		replies[i] = op.apply(b)
+		replies[i] = op.apply(&d)
 		written = written || op.kind != bitfieldGet && replies[i].Kind != resp.Nil
 	}
-	if text := unsafeString(b); text != s {
-		t.Update(args[1], object.Text(text))
+	// The string grows to its new size even when no operation changes a bit.
+	changed := int(size) > s.StrLen() || slices.ContainsFunc(ops, func(op bitfieldOp) bool {
+		return op.kind != bitfieldGet && op.integer.get(op.integer.inDraft(&d)) != op.integer.get(op.integer.in(s))
+	})
+	if changed {
+		t.Update(args[1], d.Value())
 		if written {
 			t.Notify(object.KindString, "setbit", args[1])
 		}
@@ -111,17 +115,17 @@ func bitfieldROCmd(v View, args [][]byte) resp.Value {
 }
 
 func readKeyBitfield(v View, key []byte, ops []bitfieldOp) resp.Value {
-	s, _, ok := getString(v, key)
+	s, _, ok := StringValue(v, key)
 	if !ok {
 		return resp.ErrWrongType
 	}
 	return readBitfield(s, ops)
 }
 
-func readBitfield(s string, ops []bitfieldOp) resp.Value {
+func readBitfield(s *object.Value, ops []bitfieldOp) resp.Value {
 	replies := make([]resp.Value, len(ops))
 	for i, op := range ops {
-		replies[i] = resp.Int64(op.integer.extend(getBits(s, op.integer)))
+		replies[i] = resp.Int64(op.integer.get(op.integer.in(s)))
 	}
 	return resp.List(replies...)
 }
@@ -208,23 +212,42 @@ func parseBitInteger(kind, at []byte) (n bitInteger, errReply resp.Value) {
 	return n, errReply
 }
 
-// getBits returns the raw bits of the integer n in s. Bits after the end of s are 0.
-func getBits[T string | []byte](s T, n bitInteger) (value uint64) {
-	for at := n.offset; at < n.offset+int64(n.bits); at++ {
+// bitWindow holds the bytes of a string from the one in which an integer starts, with zeros beyond the string's end.
+type bitWindow [9]byte
+
+func (n bitInteger) start() int { return int(n.offset >> 3) }
+
+// in returns the integer's window of a string.
+func (n bitInteger) in(s *object.Value) (w bitWindow) {
+	if n.start() < s.StrLen() {
+		copy(w[:], s.Substr(n.start(), min(int(n.end()), s.StrLen())))
+	}
+	return w
+}
+
+func (n bitInteger) inDraft(d *object.Draft) (w bitWindow) {
+	d.Read(w[:], n.start())
+	return w
+}
+
+// get returns the integer's value in its window.
+func (n bitInteger) get(w bitWindow) int64 {
+	value := uint64(0)
+	for i := range int64(n.bits) {
 		value <<= 1
-		if i := int(at >> 3); i < len(s) && s[i]&bitMask(at) != 0 {
+		if at := n.offset&7 + i; w[at>>3]&bitMask(at) != 0 {
 			value |= 1
 		}
 	}
-	return value
+	return n.extend(value)
 }
 
-func setBits(b []byte, n bitInteger, value uint64) {
+func (n bitInteger) set(w *bitWindow, value uint64) {
 	for i := range n.bits {
-		at := n.offset + int64(i)
-		b[at>>3] &^= bitMask(at)
+		at := n.offset&7 + int64(i)
+		w[at>>3] &^= bitMask(at)
 		if value>>(n.bits-1-i)&1 != 0 {
-			b[at>>3] |= bitMask(at)
+			w[at>>3] |= bitMask(at)
 		}
 	}
 }
@@ -247,9 +270,11 @@ func (n bitInteger) limits() (least, greatest int64) {
 	return 0, math.MaxInt64 >> (63 - n.bits)
 }
 
-// apply executes the operation on b. If it writes, b must be long enough.
-func (op bitfieldOp) apply(b []byte) resp.Value {
-	old := op.integer.extend(getBits(b, op.integer))
+// apply executes the operation on d. If it writes, d must be long enough.
+func (op bitfieldOp) apply(d *object.Draft) resp.Value {
+	n := op.integer
+	w := n.inDraft(d)
+	old := n.get(w)
 	if op.kind == bitfieldGet {
 		return resp.Int64(old)
 	}
@@ -257,7 +282,8 @@ func (op bitfieldOp) apply(b []byte) resp.Value {
 	if !fits && op.overflow == overflowFail {
 		return resp.Null
 	}
-	setBits(b, op.integer, uint64(value))
+	n.set(&w, uint64(value))
+	d.Write(n.start(), w[:int(n.end())-n.start()])
 	if op.kind == bitfieldSet {
 		return resp.Int64(old)
 	}

@@ -1,6 +1,7 @@
 package datatype
 
 import (
+	"encoding/binary"
 	"math/bits"
 
 	"phonond/fsm/internal/cmdarg"
@@ -15,7 +16,7 @@ import (
 var BitmapCommands = cmddef.Group("bitmap",
 	write("setbit", 4, 1, setbitCmd, "key offset value",
 		"Sets or clears a bit of a string, growing it as needed, and returns the previous bit.").
-		Flags(command.DenyOOM).Since("2.2.0").Complexity("O(N)"),
+		Flags(command.DenyOOM).Since("2.2.0").Complexity("O(√N)"),
 	read("getbit", 3, 1, getbitCmd, "key offset", "Returns a bit of a string, or 0 beyond its end.").
 		Flags(command.Fast).Since("2.2.0").Complexity("O(1)"),
 	read("bitcount", -2, 1, bitcountCmd, "key [start end [BYTE|BIT]]", "Counts the set bits in a string.").
@@ -29,7 +30,7 @@ var BitmapCommands = cmddef.Group("bitmap",
 	write("bitfield", -2, 1, bitfieldCmd,
 		"key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
 		"Reads and changes integers of any width in a string.").
-		Flags(command.DenyOOM).Since("3.2.0").NoOp(bitfieldNoOp).AccessBy(bitfieldAccess).Complexity("O(M)"),
+		Flags(command.DenyOOM).Since("3.2.0").NoOp(bitfieldNoOp).AccessBy(bitfieldAccess).Complexity("O(√N+M)"),
 	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]",
 		"Reads integers of any width in a string.").
 		Flags(command.Fast).Since("6.0.0").Complexity("O(M)"),
@@ -59,22 +60,33 @@ func setbitCmd(t Tx, args [][]byte) resp.Value {
 	if !ok || on&^1 != 0 {
 		return errBitValue
 	}
-	s, _, ok := getString(t, args[1])
+	s, _, ok := StringValue(t, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
 	i, mask := int(offset>>3), bitMask(offset)
-	was := i < len(s) && s[i]&mask != 0
-	if i < len(s) && was == (on == 1) {
+	b := byteAt(s, i)
+	was := b&mask != 0
+	if i < s.StrLen() && was == (on == 1) {
 		return resp.Flag(was)
 	}
-	b := ZeroExtend(t, s, i+1)
-	b[i] &^= mask
+	b &^= mask
 	if on == 1 {
-		b[i] |= mask
+		b |= mask
 	}
-	replaceString(t, args[1], unsafeString(b), "setbit")
+	d := Draft(t, s, i+1, 1, 1)
+	d.Write(i, []byte{b})
+	t.Update(args[1], d.Value())
+	t.Notify(object.KindString, "setbit", args[1])
 	return resp.Flag(was)
+}
+
+// byteAt returns a byte of a string, or 0 beyond its end.
+func byteAt(s *object.Value, i int) byte {
+	if i >= s.StrLen() {
+		return 0
+	}
+	return s.Substr(i, i+1)[0]
 }
 
 // getbitCmd implements GETBIT key offset.
@@ -83,12 +95,11 @@ func getbitCmd(v View, args [][]byte) resp.Value {
 	if !ok {
 		return errBitOffset
 	}
-	s, _, ok := getString(v, args[1])
+	s, _, ok := StringValue(v, args[1])
 	if !ok {
 		return resp.ErrWrongType
 	}
-	i := int(offset >> 3)
-	return resp.Flag(i < len(s) && s[i]&bitMask(offset) != 0)
+	return resp.Flag(byteAt(s, int(offset>>3))&bitMask(offset) != 0)
 }
 
 // bitopCmd implements BITOP AND|OR|XOR|NOT destkey key [key ...].
@@ -122,7 +133,9 @@ func bitopCmd(t Tx, args [][]byte) resp.Value {
 	}
 
 	t.Compare(len(sources) * (longest / bytesPerLookup))
-	result := ZeroExtend(t, sources[0], longest)
+	t.Charge(int64(longest))
+	result := make([]byte, longest)
+	copy(result, sources[0])
 	if combine == nil {
 		for i := range result {
 			result[i] = ^result[i]
@@ -179,7 +192,7 @@ func clampBits(start, end, unit int64, n int) bitRange {
 
 // bitcountCmd implements BITCOUNT key [start end [BYTE|BIT]].
 func bitcountCmd(v View, args [][]byte) resp.Value {
-	s, found, ok := getString(v, args[1])
+	s, found, ok := StringValue(v, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
@@ -189,7 +202,7 @@ func bitcountCmd(v View, args [][]byte) resp.Value {
 	var within bitRange
 	switch len(args) {
 	case 2:
-		within = clampBits(0, -1, bitsPerByte, len(s))
+		within = clampBits(0, -1, bitsPerByte, s.StrLen())
 	case 4, 5:
 		start, end, ok := cmdarg.ParseRange(args[2], args[3])
 		if !ok {
@@ -205,7 +218,7 @@ func bitcountCmd(v View, args [][]byte) resp.Value {
 				return resp.ErrSyntax
 			}
 		}
-		within = clampBits(start, end, unit, len(s))
+		within = clampBits(start, end, unit, s.StrLen())
 	default:
 		return resp.ErrSyntax
 	}
@@ -214,10 +227,17 @@ func bitcountCmd(v View, args [][]byte) resp.Value {
 }
 
 // countBits returns the number of bits in a range that are set.
-func countBits(s string, r bitRange) int {
-	n := 0
-	for i := r.from >> 3; i <= r.to>>3 && r.from <= r.to; i++ {
-		n += bits.OnesCount8(s[i] & r.mask(i))
+func countBits(value *object.Value, r bitRange) int {
+	if r.from > r.to {
+		return 0
+	}
+	s := value.Substr(int(r.from>>3), int(r.to>>3)+1)
+	n := -bits.OnesCount8(s[0]>>(8-r.from&7)) - bits.OnesCount8(s[len(s)-1]<<(r.to&7+1)) // outside the range
+	for ; len(s) >= 8; s = s[8:] {
+		n += bits.OnesCount64(binary.LittleEndian.Uint64([]byte(s[:8])))
+	}
+	for i := range len(s) {
+		n += bits.OnesCount8(s[i])
 	}
 	return n
 }
@@ -243,14 +263,14 @@ func bitposCmd(v View, args [][]byte) resp.Value {
 	case bit&^1 != 0:
 		return resp.Err("ERR The bit argument must be 1 or 0.")
 	}
-	s, found, ok := getString(v, args[1])
+	s, found, ok := StringValue(v, args[1])
 	switch {
 	case !ok:
 		return resp.ErrWrongType
 	case !found: // a missing key counts as infinitely many zeros
 		return resp.Int64(-bit) // the first 0 is at position 0; there is no 1, which is reported as -1
 	}
-	within, endless, errReply := parseBitposRange(args[3:], len(s))
+	within, endless, errReply := parseBitposRange(args[3:], s.StrLen())
 	switch {
 	case errReply.IsError():
 		return errReply
@@ -259,7 +279,7 @@ func bitposCmd(v View, args [][]byte) resp.Value {
 	}
 	at := findBit(v, s, within, bit == 1)
 	if at < 0 && bit == 0 && endless {
-		at = int64(len(s)) * 8 // the first clear bit is the one just past the end of the string
+		at = int64(s.StrLen()) * 8 // the first clear bit is the one just past the end of the string
 	}
 	return resp.Int64(at)
 }
@@ -296,16 +316,18 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 
 // findBit returns the position of the first bit of a range that is set, or clear if set is false.
 // It returns -1 if there is none.
-func findBit(v View, s string, r bitRange, set bool) int64 {
+func findBit(v View, value *object.Value, r bitRange, set bool) int64 {
+	first := r.from >> 3
+	s := value.Substr(int(first), int(r.to>>3)+1)
 	flip := byte(0xff)
 	if set {
 		flip = 0
 	}
-	for i := r.from >> 3; i <= r.to>>3; i++ {
+	for i := first; i <= r.to>>3; i++ {
 		if i%bytesPerLookup == bytesPerLookup-1 {
 			v.Compare(1)
 		}
-		if b := (s[i] ^ flip) & r.mask(i); b != 0 {
+		if b := (s[i-first] ^ flip) & r.mask(i); b != 0 {
 			return i*8 + int64(bits.LeadingZeros8(b))
 		}
 	}

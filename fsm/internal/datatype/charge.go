@@ -61,13 +61,10 @@ func appendDoubling(list []resp.Value, e resp.Value) []resp.Value {
 	return append(list, e)
 }
 
-// ZeroExtend returns a copy of s, padded with zeros to at least n bytes.
-func ZeroExtend(v View, s string, n int) []byte {
-	n = max(len(s), n)
-	v.Charge(int64(n))
-	b := make([]byte, n)
-	copy(b, s)
-	return b
+// Draft is [object.Value.Draft]. It charges for a copy of the string, which the edit may make or leave to a later read.
+func Draft(v View, s *object.Value, size, parts, length int) object.Draft {
+	v.Charge(int64(max(s.StrLen(), size)))
+	return s.Draft(size, parts, length)
 }
 
 // members is [object.ZSet.Members].

@@ -45,7 +45,7 @@ func (s *summary) Type() string { return s.value.Kind().String() }
 
 func (s *summary) Len() int {
 	if s.value.IsString() {
-		return len(s.value.Str())
+		return s.value.StrLen()
 	}
 	return s.value.Object().Len()
 }

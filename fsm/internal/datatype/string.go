@@ -13,14 +13,22 @@ import (
 // configurable, because replicas must agree on it.
 const MaxString = 16 << 20
 
-// getString returns the string under a key. found is false if the key does not exist, ok is false if it holds another
-// type.
-func getString(v View, key []byte) (s string, found, ok bool) {
-	value := v.Value(key)
-	if value == nil {
-		return "", false, true
+// noString stands in for the value of a key that does not exist.
+var noString = object.Text("")
+
+// StringValue returns the string under a key, without reading its bytes. If the key does not exist, the string is
+// empty and found is false. ok is false if the key holds another type.
+func StringValue(v View, key []byte) (s *object.Value, found, ok bool) {
+	if s = v.Value(key); s == nil {
+		return &noString, false, true
 	}
-	return value.Str(), true, value.IsString()
+	return s, true, s.IsString()
+}
+
+// getString is like [StringValue], but returns the whole string.
+func getString(v View, key []byte) (s string, found, ok bool) {
+	value, found, ok := StringValue(v, key)
+	return value.Str(), found, ok
 }
 
 // replaceString changes the string under a key, keeps the key's deadline, and emits a keyspace event.

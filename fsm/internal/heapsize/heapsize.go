@@ -40,4 +40,7 @@ const (
 )
 
 // Text returns the memory of a string's bytes, rounded up to a multiple of 8.
-func Text(s string) int64 { return int64(len(s)+7) &^ 7 }
+func Text(s string) int64 { return TextOf(len(s)) }
+
+// TextOf is [Text] for a string of n bytes.
+func TextOf(n int) int64 { return int64(n+7) &^ 7 }

@@ -156,9 +156,7 @@ func (s Sketch) Count() (int64, error) {
 	}
 	var h histogram
 	if s.Dense() {
-		for i := range Registers {
-			h[s.packed().get(i)]++
-		}
+		h = s.packed().histogram()
 		return h.estimate(), nil
 	}
 	total := 0

@@ -38,8 +38,8 @@ type Object interface {
 
 // Value is a tagged union of a string and an object, half the size of a struct with both.
 type Value struct {
-	data unsafe.Pointer // the string's bytes, or the object's single pointer field
-	size int            // length of the string; for an object, the bitwise complement of its kind
+	data unsafe.Pointer // the string's bytes, a [patchedString], or the object's single pointer field
+	size int            // length of the string's bytes; otherwise the bitwise complement of the kind
 }
 
 // Text wraps a string.
@@ -62,7 +62,7 @@ func ValueOf(o Object) Value {
 	panic("object: unknown type")
 }
 
-func (v *Value) IsString() bool { return v.size >= 0 }
+func (v *Value) IsString() bool { return v.size >= patchedSize }
 
 func (v *Value) Kind() Kind {
 	if v.IsString() {
@@ -71,12 +71,15 @@ func (v *Value) Kind() Kind {
 	return Kind(^v.size)
 }
 
-// Str returns the string, or an empty one if the value is an object.
+// Str returns the string, or an empty one if the value is an object. The first call after an edit may copy it.
 func (v *Value) Str() string {
-	if !v.IsString() {
-		return ""
+	switch {
+	case v.size >= 0:
+		return unsafe.String((*byte)(v.data), v.size)
+	case v.size == patchedSize:
+		return (*patchedString)(v.data).merged()
 	}
-	return unsafe.String((*byte)(v.data), v.size)
+	return ""
 }
 
 // Object returns the object, or nil if the value is a string.
@@ -99,7 +102,7 @@ func (v *Value) Object() Object {
 // Bytes estimates the memory of the value. It charges every collection as a B-tree.
 func (v *Value) Bytes() int64 {
 	if v.IsString() {
-		return int64(len(v.Str()))
+		return int64(v.StrLen())
 	}
 	return v.Object().Bytes()
 }
