@@ -35,6 +35,7 @@ life
 moves
 hostile
 expensive
+sizes debian
 waiters
 sessions
 snapshots

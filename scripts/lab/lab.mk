@@ -255,6 +255,11 @@ hostile: lab ## Stresses a node with idle connections, clients that never read, 
 expensive: lab ## Sends the most expensive small input of every command to nodes with little memory.
 	exec bin/lab expensive $(EXPENSIVE)
 
+# Example: SIZES="-only ^lrem$$"
+.PHONY: sizes
+sizes: tools lab ## Times every command on a small and a large value, beside redis-server.
+	exec bin/lab sizes $(SIZES)
+
 # Example: WAITERS="-waiters 1000 -killed 200"
 .PHONY: waiters
 waiters: lab ## Queues 10,000 clients for one lock, and disconnects 2,000 of them.

@@ -50,6 +50,7 @@ var subcommands = []struct {
 	{"rollout", "creates, updates and scales a cluster as Kubernetes would from the manifest, under load", kubernetes.Rollout},
 	{"hostile", "stresses a node with idle connections, clients that never read, and garbage", stress.Hostile},
 	{"expensive", "sends the most expensive small input of every command to nodes with little memory", expensive.Main},
+	{"sizes", "times every command on a small and a large value, beside redis-server", expensive.Sizes},
 	{"waiters", "queues 10,000 clients for one lock", stress.Waiters},
 	{"sessions", "keeps 100,000 sessions in one group, then lets them all expire together", stress.Sessions},
 	{"neighbours", "measures latency while another client runs expensive commands", noisyneighbor.Run},

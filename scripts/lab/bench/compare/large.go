@@ -124,14 +124,14 @@ func (g *growing) grow(ctx context.Context, n, perCall int) error {
 // round measures the addition of [roundFields] fields.
 func (g *growing) round(ctx context.Context) error {
 	each, err := g.on.costOf(ctx, func() (int, error) {
-		before, err := cpuTime(g.on.pids())
+		before, err := proctest.CPUTime(g.on.pids()...)
 		if err != nil {
 			return 0, err
 		}
 		if err := g.grow(ctx, roundFields, callFields); err != nil {
 			return 0, err
 		}
-		after, err := cpuTime(g.on.pids())
+		after, err := proctest.CPUTime(g.on.pids()...)
 		g.cpu = append(g.cpu, float64(after-before)/float64(time.Microsecond)/roundFields)
 		return roundFields, err
 	})

@@ -13,9 +13,10 @@ import (
 
 // clientCommand is a command or subcommand that a node offers.
 type clientCommand struct {
-	name   string // as in [command.Spec]
-	group  string
-	syntax element
+	name         string // as in [command.Spec]
+	group        string
+	syntax       element
+	placeholders map[string][]string // see the variable [placeholders]
 }
 
 // disruptive matches the commands that are left out, because it is their purpose to stop, reconfigure or replace what
@@ -74,7 +75,7 @@ func listCommands(docs resp.Value, reference string) (list []*clientCommand, _ e
 			return nil, fmt.Errorf("%s lacks the command %s: run make gen", reference, name)
 		}
 		syntax := parseSyntax(strings.TrimPrefix(rows[i][1]+" ", words))
-		list = append(list, &clientCommand{name: name, group: group, syntax: syntax})
+		list = append(list, &clientCommand{name: name, group: group, syntax: syntax, placeholders: placeholders})
 	}
 	slices.SortFunc(list, func(a, b *clientCommand) int { return strings.Compare(a.name, b.name) })
 	return list, nil

@@ -142,9 +142,9 @@ func (r *run) buildFixtures(ctx context.Context) error {
 		return err
 	}
 	r.fixtures = store{
-		size:        fullSize,
+		scale:       fullScale,
 		pipe:        func(commands [][]string) ([]resp.Value, error) { return pipeWithRoom(ctx, r.leader, commands) },
-		openSession: func(name string) []string { return []string{"SESSION.OPEN", hour, "ID", name} },
+		openSession: openSession,
 	}
 	if err := r.fixtures.build(); err != nil {
 		return err
@@ -195,11 +195,11 @@ func (r *run) findInputs() (inputs []input, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	small, err := newModel(smallSize)
+	small, err := newModel(smallScale)
 	if err != nil {
 		return nil, err
 	}
-	full, err := newModel(fullSize)
+	full, err := newModel(fullScale)
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +216,7 @@ func (r *run) findInputs() (inputs []input, _ error) {
 		found, err := c.mostExpensive(measure)
 		errs = append(errs, err)
 		for _, in := range found {
-			if estimate := in.cost * fullSize / smallSize; c.inModel() && in.oversized && estimate > maxPlainBytes {
+			if estimate := in.cost * int64(fullScale.size/smallScale.size); c.inModel() && in.oversized && estimate > maxPlainBytes {
 				in.cost = estimate // measuring it might take gigabytes
 			} else if c.inModel() {
 				in = full.measure(in)

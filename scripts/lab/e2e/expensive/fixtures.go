@@ -12,10 +12,16 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// The number of elements in each collection. Inputs are compared on small fixtures, which is much faster.
-const (
-	fullSize  = 20_000
-	smallSize = 500
+// scale is the size of the fixtures.
+type scale struct {
+	size  int // the elements of each collection
+	width int // the bytes of a long string
+}
+
+// Inputs are compared on small fixtures, which is much faster.
+var (
+	fullScale  = scale{size: 20_000, width: 2_000_000}
+	smallScale = scale{size: 500, width: 50_000}
 )
 
 // variables maps the variables in inputs to their values, which change when a fixture is rebuilt. The variable
@@ -25,6 +31,9 @@ type variables map[string]string
 // freshName stands for a name that differs in each repetition of an input.
 const freshName = "@new"
 
+// counter stands for 1 in the first repetition of an input, for 2 in the second, and so on. It may have a suffix.
+const counter = "@i"
+
 // resolve returns the arguments for the given repetition of an input.
 func (v variables) resolve(args []string, repetition int) []string {
 	args = slices.Clone(args)
@@ -33,6 +42,8 @@ func (v variables) resolve(args []string, repetition int) []string {
 			args[i] = value
 		} else if arg == freshName {
 			args[i] = fmt.Sprint("new:", repetition)
+		} else if rest, ok := strings.CutPrefix(arg, counter); ok {
+			args[i] = fmt.Sprint(repetition+1, rest)
 		}
 	}
 	return args
@@ -40,7 +51,7 @@ func (v variables) resolve(args []string, repetition int) []string {
 
 // store is a node or a state machine that holds the fixtures.
 type store struct {
-	size int // see [fullSize]
+	scale
 	vars variables
 	// pipe runs commands, and returns their replies.
 	pipe func(commands [][]string) ([]resp.Value, error)
@@ -107,7 +118,7 @@ func (s *store) deleteKeys(pattern string) {
 }
 
 // wide returns a large value.
-func (s *store) wide() string { return strings.Repeat("x", 100*s.size) }
+func (s *store) wide() string { return strings.Repeat("x", s.width) }
 
 // wideElement returns a large element. It costs less than the many small elements of the other fixtures, so that only
 // commands on single elements prefer it.
@@ -173,6 +184,13 @@ var structures = map[string]func(s *store, key string){
 		s.do("SET", key, s.wide())
 		s.remember("@claim-token", s.do("REF.RELEASE", key, "1"), 4)
 	},
+	"backlog": func(s *store, key string) { // a resource with many completions, of which one is claimed
+		session := s.newSession()
+		for i := range min(s.size/20, 1400) {
+			s.do("REF.ACQUIRE", key, strconv.Itoa(i), "SESSION", session)
+			s.do("REF.RELEASE", key, strconv.Itoa(i))
+		}
+	},
 	"aggregator": func(s *store, key string) { // with a claimed and an open generation
 		row := func(i string) []string { return []string{i, "1"} }
 		s.do("AGG.DECLARE", key, "n", "sum")
@@ -192,15 +210,34 @@ func (s *store) newSession() (id string) {
 
 // build creates all fixtures in an empty store.
 func (s *store) build() error {
+	s.buildValues()
+	s.rebuild(slices.Sorted(maps.Keys(structures)))
+	s.each(s.size/10, func(i string) []string { return s.openSession("idle" + i) })
+	return s.err
+}
+
+// buildValues creates the fixtures that Redis can hold too.
+func (s *store) buildValues() {
 	s.vars = variables{"@empty": "", "@digest": sha256Hex(s.wide()), "@dump": compressedDump()}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		values[key](s, key)
 		s.do("COPY", key, "original:"+key)
 	}
-	s.rebuild(slices.Sorted(maps.Keys(structures)))
 	s.fill(func(i string) []string { return []string{"key:" + i, i} }, "MSET")
-	s.each(s.size/10, func(i string) []string { return s.openSession("idle" + i) })
-	return s.err
+}
+
+// openSession is [store.openSession] for a node.
+func openSession(name string) []string { return []string{"SESSION.OPEN", hour, "ID", name} }
+
+// undo restores what an input has done to the fixtures.
+func (s *store) undo(in input) {
+	if !in.writes {
+		return
+	}
+	if slices.Contains(in.args, freshName) || in.command.name == "eval" {
+		s.deleteKeys("*new:*")
+	}
+	s.rebuild(in.args)
 }
 
 // rebuild restores the fixtures that the arguments of an input name.

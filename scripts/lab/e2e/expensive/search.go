@@ -29,7 +29,9 @@ type input struct {
 	args      []string // may contain variables
 	oversized bool     // a node may refuse it for its size
 	reply     resp.Value
-	cost      int64    // the bytes that it allocates, stores and replies with
+	cost      int64 // the bytes that it allocates, stores and replies with
+	handled   int64 // the bytes that it replies with, stores or frees
+	took      time.Duration
 	writes    bool     // it may change the fixtures that it names
 	consumes  []string // those among [values] that it does change
 }
@@ -64,7 +66,22 @@ type search struct {
 // mostExpensive returns the command's most expensive input without oversized arguments. If one with them is much more
 // expensive, it returns that too.
 func (c *clientCommand) mostExpensive(measure measureFunc) ([]input, error) {
-	s := search{command: c, measure: measure, choices: choices{}, tried: map[string]bool{}}
+	s, err := c.search(measure)
+	if err != nil {
+		return nil, err
+	}
+	plain := s.best
+	s.oversized = true
+	s.climb()
+	if s.best.cost > 2*plain.cost {
+		return []input{plain, s.best}, nil
+	}
+	return []input{plain}, nil
+}
+
+// search finds the command's most expensive input without oversized arguments.
+func (c *clientCommand) search(measure measureFunc) (*search, error) {
+	s := &search{command: c, measure: measure, choices: choices{}, tried: map[string]bool{}}
 	s.best = input{command: c, reply: resp.Err("none is small enough")}
 	s.try(choices{})
 	s.climb()
@@ -74,18 +91,11 @@ func (c *clientCommand) mostExpensive(measure measureFunc) ([]input, error) {
 		s.try(s.randomChoices(random))
 		s.climb()
 	}
-	plain := s.best
-	if !c.accepted(plain.reply) {
-		return nil, fmt.Errorf("no input of %s passes its argument checks: %q gets %q; add values for its placeholders",
-			c.name, plain, plain.reply.Str)
+	if !c.accepted(s.best.reply) {
+		return s, fmt.Errorf("no input of %s passes its argument checks: %q gets %q; add values for its placeholders",
+			c.name, s.best, s.best.reply.Str)
 	}
-
-	s.oversized = true
-	s.climb()
-	if s.best.cost > 2*plain.cost {
-		return []input{plain, s.best}, nil
-	}
-	return []input{plain}, nil
+	return s, nil
 }
 
 // try measures an input unless it has been tried, and reports whether it is the best so far.
@@ -169,10 +179,10 @@ func byteArgs(args []string) (b [][]byte) {
 	return b
 }
 
-func newModel(size int) (*model, error) {
+func newModel(size scale) (*model, error) {
 	state := fsm.New(fsm.Config{Group: region, Table: table}).Fork(1, time.Now().UnixMilli())
 	s := store{
-		size: size,
+		scale: size,
 		pipe: func(commands [][]string) (replies []resp.Value, _ error) {
 			for _, args := range commands {
 				replies = append(replies, state.Try(table.Call(args...)))
@@ -194,9 +204,12 @@ func (m *model) measure(in input) input {
 	if call.Spec.Has(command.Lineage) { // as a node does
 		call.Args = append(call.Args, []byte(lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}.String()))
 	}
-	before := allocated()
+	before, began := allocated(), time.Now()
 	reply := state.Try(call)
-	in.cost = allocated() - before + reply.Size() + max(state.Bytes()-m.state.Bytes(), 0)
+	in.took = time.Since(began)
+	growth := state.Bytes() - m.state.Bytes()
+	in.cost = allocated() - before + reply.Size() + max(growth, 0)
+	in.handled = reply.Size() + max(growth, -growth)
 	in.reply = resp.Value{Kind: reply.Kind}
 	if reply.IsError() {
 		in.reply = reply

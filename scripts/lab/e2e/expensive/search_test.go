@@ -9,7 +9,7 @@ import (
 
 // The search must find inputs that are expensive only through several arguments together.
 func TestSearchFindsTheKnownExpensiveInputs(t *testing.T) {
-	m, err := newModel(smallSize)
+	m, err := newModel(smallScale)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestSearchFindsTheKnownExpensiveInputs(t *testing.T) {
 		"zunionstore": "@new 101 ",
 	} {
 		spec := table.Lookup(byteArgs([]string{name}))
-		c := &clientCommand{name: name, group: spec.Group, syntax: parseSyntax(spec.Syntax)}
+		c := &clientCommand{name: name, group: spec.Group, syntax: parseSyntax(spec.Syntax), placeholders: placeholders}
 		inputs, err := c.mostExpensive(m.measure)
 		if err != nil {
 			t.Fatal(err)
@@ -33,7 +33,7 @@ func TestSearchFindsTheKnownExpensiveInputs(t *testing.T) {
 }
 
 func TestCommandWithoutValidInputFails(t *testing.T) {
-	c := &clientCommand{name: "new", syntax: parseSyntax("key [MODE mode]")}
+	c := &clientCommand{name: "new", syntax: parseSyntax("key [MODE mode]"), placeholders: placeholders}
 	_, err := c.mostExpensive(func(in input) input {
 		in.reply = resp.ErrSyntax
 		return in

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"time"
 
 	"phonond/scripts/harness/proctest"
@@ -90,14 +89,9 @@ func (r *run) checkNodes() (peaks []int64, _ error) {
 // restore undoes what an input has done to the fixtures.
 func (r *run) restore(in input) {
 	s := &r.fixtures
-	if in.writes {
-		if slices.Contains(in.args, freshName) || in.command.name == "eval" {
-			s.deleteKeys("*new:*")
-		}
-		s.rebuild(in.args)
-		if in.cost >= expensiveBytes {
-			s.do("SET", "room", "1") // waits until the memory is free
-		}
+	s.undo(in)
+	if in.writes && in.cost >= expensiveBytes {
+		s.do("SET", "room", "1") // waits until the memory is free
 	}
 	if in.command.group == "scripting" {
 		r.loadScripts()

@@ -118,9 +118,9 @@ func byName(lists map[string]string) map[string][]string {
 // valuesOf returns the values for a placeholder that follows the word before, and the name under which they are listed.
 func (c *clientCommand) valuesOf(before, placeholder string, oversized bool) (name string, values []string) {
 	names := []string{before + ":" + placeholder, c.name + "/" + placeholder, c.group + "/" + placeholder, placeholder}
-	name, listed := placeholder, placeholders["other"]
-	if i := slices.IndexFunc(names, func(name string) bool { return placeholders[name] != nil }); i >= 0 {
-		name, listed = names[i], placeholders[names[i]]
+	name, listed := placeholder, c.placeholders["other"]
+	if i := slices.IndexFunc(names, func(name string) bool { return c.placeholders[name] != nil }); i >= 0 {
+		name, listed = names[i], c.placeholders[names[i]]
 	}
 	for _, value := range listed {
 		if value, isOversized := strings.CutPrefix(value, "!"); oversized || !isOversized {

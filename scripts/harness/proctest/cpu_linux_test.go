@@ -1,6 +1,4 @@
-//go:build linux
-
-package main
+package proctest
 
 import (
 	"os"
@@ -9,13 +7,12 @@ import (
 )
 
 func TestCPUTimeGrowsWhileBusy(t *testing.T) {
-	self := []int{os.Getpid()}
-	before, err := cpuTime(self)
+	before, err := CPUTime(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for began := time.Now(); ; {
-		after, err := cpuTime(self)
+		after, err := CPUTime(os.Getpid())
 		if err != nil {
 			t.Fatal(err)
 		}
