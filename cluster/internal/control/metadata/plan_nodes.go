@@ -9,7 +9,6 @@ import (
 
 	"phonond/cluster/internal/placement"
 	"phonond/fsm/system"
-	"phonond/redisproto/feature"
 )
 
 // The functions in this file edit the plan: the voters and learners that the metadata assigns to each group. The
@@ -231,7 +230,7 @@ func planWith(s *system.State, h placement.Health, mirrors HasMirror, fromScratc
 		return err
 	case err != nil:
 		return reject("%v", err)
-	case Paired(s) && s.Features < feature.Proofs:
+	case Paired(s) && legacyNoPairs(s):
 		return reject("the goal region in only two regions needs the newest release on all nodes: finish the upgrade first")
 	}
 
