@@ -43,6 +43,7 @@ type eventLoop struct {
 	// busyIteration is the iteration in which the loop's goroutine is waiting for the backend, or 0. If that
 	// takes too long, the watchdog resets it and starts another goroutine to run the loop.
 	busyIteration  atomic.Int64
+	ranBatch       atomic.Bool // a batch has started since the watchdog's last check, and has not woken it
 	watchdogParked atomic.Bool // the watchdog is waiting for watchdogWake
 	watchdogWake   chan struct{}
 	closed         chan struct{}
@@ -60,14 +61,12 @@ const (
 	gatherPause  = 60 * time.Microsecond
 	gatherPauses = 3
 	// It waits for all of manyClients or more, if one of the last recentIterations had writes.
-	manyClients      = 16
+	manyClients      = 4
 	recentIterations = 3
 	// gatherPolls bounds an iteration even if clients keep sending commands that need no backend.
 	gatherPolls = 20
 	// watchdogInterval is how often the watchdog checks whether the event loop is stuck in one batch.
 	watchdogInterval = 5 * time.Millisecond
-	// The watchdog parks after more than watchdogQuietTicks consecutive checks that find no batch running.
-	watchdogQuietTicks = 50
 	// If a batch takes slowBatch or longer, the next one with the same batch key runs in its own goroutine.
 	slowBatch = 4 * time.Millisecond
 )
@@ -122,6 +121,8 @@ func (l *eventLoop) run() {
 		l.busyIteration.Store(number)
 		if l.watchdogParked.CompareAndSwap(true, false) {
 			l.watchdogWake <- struct{}{}
+		} else {
+			l.ranBatch.Store(true)
 		}
 		l.execute(inline)
 		// If the swap fails, the watchdog has given the loop to another goroutine during the batch.
@@ -152,7 +153,7 @@ func (l *eventLoop) pickInline(batches []*loopBatch) (inline *loopBatch) {
 func (l *eventLoop) watchdog() {
 	tick := time.NewTicker(watchdogInterval)
 	defer tick.Stop()
-	last, quiet := int64(0), 0
+	last := int64(0)
 	for {
 		select {
 		case <-tick.C:
@@ -166,20 +167,15 @@ func (l *eventLoop) watchdog() {
 			l.ends.Go(l.run)
 		}
 		last = busy
-		if busy != 0 {
-			quiet = 0
+		// A single command must not keep waking this goroutine long after its reply.
+		if l.ranBatch.Swap(false) || busy != 0 {
 			continue
 		}
-
-		quiet++
-		if quiet > watchdogQuietTicks {
-			tick.Stop()
-			if !l.parkWatchdog() {
-				return
-			}
-			tick.Reset(watchdogInterval)
-			quiet = 0
+		tick.Stop()
+		if !l.parkWatchdog() {
+			return
 		}
+		tick.Reset(watchdogInterval)
 	}
 }
 

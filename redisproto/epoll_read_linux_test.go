@@ -17,11 +17,11 @@ func TestEventLoopAwaitsAllClientsOnlyIfManyHaveWrittenRecently(t *testing.T) {
 		since  int64         // iterations since that batch
 		want   int
 	}{
-		{name: "many writers", active: 16, flags: command.Write, want: 16},
+		{name: "many writers", active: 4, flags: command.Write, want: 4},
 		{name: "reads between writes", active: 100, flags: command.Write, since: 3, want: 100},
 		{name: "the writes have ended", active: 100, flags: command.Write, since: 4, want: 75},
 		{name: "many readers", active: 100, want: 75},
-		{name: "few writers", active: 15, flags: command.Write, want: 11},
+		{name: "few writers", active: 3, flags: command.Write, want: 2},
 		{name: "one writer", active: 1, flags: command.Write, want: 0},
 	} {
 		l := &eventLoop{iteration: 1000, activeClients: tt.active, histories: map[BatchKey]*batchHistory{}}
