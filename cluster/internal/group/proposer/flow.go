@@ -65,7 +65,9 @@ func (q *Queue) reserve() time.Duration {
 		q.flow.reserved = true
 		q.flow.requested = false
 		q.flow.backlog = false
-		q.flow.linger = linger{}
+		q.flow.linger.end(q.queuedCalls)
+	} else if q.flow.InFlight() == 0 && q.queuedCalls > 0 {
+		q.flow.linger.waited = true
 	}
 	return d
 }
@@ -92,7 +94,7 @@ func (q *Queue) observeCommit(latency time.Duration, requests []*Proposal) {
 	defer q.mu.Unlock()
 	q.flow.Observe(latency)
 	if window, _ := q.flow.Window(); window == 1 { // pipelined entries are evenly spaced instead
-		q.flow.linger = newLinger(countCalls(requests), q.queuedCalls, latency, q.flow.Latency())
+		q.flow.linger.begin(countCalls(requests), q.queuedCalls, latency, q.flow.Latency())
 	}
 }
 

@@ -1,6 +1,7 @@
 package proposer
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -46,4 +47,25 @@ func TestNextEntryWaitsForReturningClientsOnlyOnBusyReplicas(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEntriesStopWaitingForClientsThatDoNotReturn(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		q, lead := newQueue()
+		q.observeCommit(time.Millisecond, nil)
+		var waited []int
+		for entry := range 2*lingerBackoff + 2 {
+			q.observeCommit(2*time.Millisecond, []*Proposal{{Calls: make([]command.Call, 30)}})
+			q.add(lead, &Proposal{Calls: make([]command.Call, 1)})
+			for d := q.reserve(); d > 0; d = q.reserve() {
+				waited = append(waited, entry)
+				time.Sleep(d)
+			}
+			q.take()
+			q.cancelReservation()
+		}
+		if want := []int{0, lingerBackoff + 1}; !slices.Equal(waited, want) {
+			t.Errorf("the entries %v have waited, want %v", waited, want)
+		}
+	})
 }
