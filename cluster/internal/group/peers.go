@@ -143,6 +143,7 @@ func (g *Group) ReplicasWith(index uint64) (count int) {
 		return 0
 	}
 
+	g.raft.ExpectAllFollowers()
 	for _, s := range g.raft.Servers() {
 		p := g.raft.Progress(s.ID)
 		if p.MatchTerm == lead.Term && p.Match >= index && p.Contact >= 0 && p.Contact < maxReplicaSilence {

@@ -100,7 +100,7 @@ func TestCrashWhilePersistingVoteKeepsElectionSafe(t *testing.T) {
 			}
 			r.Crash("v")
 		}
-	}, "v", "a", "c")
+	}, "v", "a", "c", "d") // one of three voters would campaign in place of a candidate whose log is behind
 }
 
 // A crash interrupts bootstrapping. The next start completes it, whichever writes reached the disk.

@@ -78,7 +78,7 @@ func (t transport) spaceHeartbeat(id raft.ServerID) {
 	}
 }
 
-// notice is a request without entries that a follower has accepted in a pipeline.
+// notice describes a request that a follower has accepted in a pipeline.
 type notice struct {
 	last, commit uint64 // the index of the follower's last entry, and the commit index that it was sent
 	sent         time.Time

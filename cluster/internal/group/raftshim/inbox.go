@@ -187,10 +187,14 @@ func (b *inbox) handle(rpc raft.RPC) {
 		b.installed(req)
 	case *raft.RequestVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		response = b.vote(req, &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()})
+		response = b.vote(req, &raft.RequestVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}, func() {
+			b.campaignInstead(req.Addr, req.Term, entryID{term: req.LastLogTerm, index: req.LastLogIndex})
+		})
 	case *raft.RequestPreVoteRequest:
 		b.disguiseAsVoter(&req.RPCHeader)
-		response = b.vote(req, &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()})
+		response = b.vote(req, &raft.RequestPreVoteResponse{RPCHeader: b.header, Term: b.raft.CurrentTerm()}, func() {
+			b.campaignInstead(req.Addr, req.Term, entryID{term: req.LastLogTerm, index: req.LastLogIndex})
+		})
 	default:
 		response = b.deliver(req, rpc.Reader)
 	}
@@ -198,14 +202,16 @@ func (b *inbox) handle(rpc raft.RPC) {
 }
 
 // vote lets raft answer a candidate, or returns rejection while this replica has promised not to vote. Denying a vote
-// is always safe, and so is ignoring the candidate's term, as if its request had been lost.
-func (b *inbox) vote(request, rejection any) raft.RPCResponse {
+// is always safe, and so is ignoring the candidate's term, as if its request had been lost. It calls answered if raft
+// has answered.
+func (b *inbox) vote(request, rejection any, answered func()) raft.RPCResponse {
 	b.forgetLeaderIfCandidate()
 	var response raft.RPCResponse
 	pass := func() { response = b.deliver(request, nil) }
 	if !b.grants.tryVote(pass) {
-		response.Response = rejection
+		return raft.RPCResponse{Response: rejection}
 	}
+	answered()
 	return response
 }
 

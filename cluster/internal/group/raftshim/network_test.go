@@ -38,6 +38,7 @@ func TestWireFormatMatchesTheLibrary(t *testing.T) {
 		grants:        &r.grants,
 		failingWrites: new(sync.Map),
 		idle:          newIdleFollowers(new(raft.Config)),
+		spare:         &spare{commitIndex: func() uint64 { return 0 }},
 		space:         func(string) status.Space { return status.Space{} },
 	}
 	defer ours.Close()

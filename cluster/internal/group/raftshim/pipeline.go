@@ -41,11 +41,12 @@ type pipeline struct {
 	fail      context.CancelCauseFunc
 	responses chan raft.AppendFuture
 	acked     chan struct{} // signalled after each response
+	outruns   int           // see [pipeline.noteOutrun]; only [pipeline.receive] uses it
 
 	mu       sync.Mutex
 	inFlight []*message // the unacknowledged messages, oldest first
 	bytes    int        // the size of their entries
-	notice   notice     // the last commit notice that the follower has accepted
+	notice   notice     // what the last message that the follower has accepted told it
 }
 
 // message is a pipelined request. Raft sees it only once it has its response.
@@ -113,6 +114,9 @@ func (p *pipeline) AppendEntries(
 		// the next batch only after a new entry or a timer. But no new entries come while the group waits for this very
 		// follower, to complete a quorum or to take over as leader.
 		end = p.store.raft.Load().LastIndex()
+	} else if p.awaitBatch(args) {
+		end = p.store.raft.Load().LastIndex()
+		p.readBacklog(&rest, end)
 	}
 
 	// From here on, args.Entries is a result: it holds the last entry that was sent, from which raft continues.
@@ -150,7 +154,7 @@ func (p *pipeline) AppendEntries(
 }
 
 // readBacklog fills a request with the entries after its PrevLogEntry, at most up to index end. It leaves the request
-// empty if they are compacted, which raft then finds out itself.
+// as it is if they are compacted, which raft then finds out itself.
 func (p *pipeline) readBacklog(request *raft.AppendEntriesRequest, end uint64) {
 	var entries []*raft.Log
 	for i := request.PrevLogEntry + 1; i <= end && len(entries) < p.limits.entries(); i++ {
@@ -248,6 +252,7 @@ func (p *pipeline) receive() error {
 
 		m.response = response
 		p.noteResponse(p.to, &m.request, &response)
+		p.noteOutrun(m)
 		select {
 		case p.responses <- m:
 		case <-p.ctx.Done():
@@ -270,8 +275,8 @@ func (p *pipeline) acknowledge(accepted bool) (*message, error) {
 	p.inFlight[0] = nil
 	p.inFlight = p.inFlight[1:]
 	p.bytes -= m.bytes
-	if accepted && len(m.request.Entries) == 0 {
-		p.notice = notice{last: m.request.PrevLogEntry, commit: m.request.LeaderCommitIndex, sent: m.start}
+	if accepted {
+		p.notice = notice{last: lastIndexOf(&m.request), commit: m.request.LeaderCommitIndex, sent: m.start}
 	}
 	tasks.Wake(p.acked)
 	return m, p.resetDeadline()

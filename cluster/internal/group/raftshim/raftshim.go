@@ -126,6 +126,7 @@ func (r *Raft) Start(
 		store:         r.asyncLog,
 		log:           r.retentionLog,
 		idle:          newIdleFollowers(conf),
+		spare:         &spare{commitIndex: func() uint64 { return r.asyncLog.raft.Load().CommitIndex() }},
 		space:         reports.VoterSpace,
 		members:       r.members,
 		grants:        &r.grants,

@@ -29,6 +29,7 @@ import (
 //   - A voter learns of its demotion or removal only after the change is committed.
 //   - Message size is limited, so that a message arrives in time and fits into the follower's memory.
 //   - An idle follower gets few messages: see [pipeline.redundant] and [transport.spaceHeartbeat].
+//   - A follower that the quorum does not need gets its entries in batches: see [spare].
 type transport struct {
 	network *network
 	inbox   *inbox
@@ -38,6 +39,7 @@ type transport struct {
 	members func() raft.Configuration // returns the latest configuration in this replica's log
 	grants  *leaseGrants
 	idle    *idleFollowers
+	spare   *spare
 	limits  PipelineLimits
 	// failingWrites is the set of followers that could not store the last entries sent to them.
 	failingWrites *sync.Map

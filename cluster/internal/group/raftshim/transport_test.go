@@ -140,6 +140,7 @@ func newLoopback(t *testing.T) transport {
 		log:           r.retentionLog,
 		failingWrites: new(sync.Map),
 		idle:          newIdleFollowers(new(raft.Config)),
+		spare:         &spare{commitIndex: func() uint64 { return 0 }},
 	}
 	trans.store.term.Store(7)
 	t.Cleanup(func() { trans.Close() })
