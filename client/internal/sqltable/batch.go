@@ -14,6 +14,7 @@ import (
 // size of a packet.
 const (
 	statementParameters = 500
+	upsertParameters    = 10_000
 	statementBytes      = 1 << 19
 )
 
@@ -25,11 +26,11 @@ const mysqlParameter = 16383
 type row = []any
 
 // fitting returns how many of the rows go into the next statement, which is at least one.
-func (l *Layout) fitting(rows []row) (n int) {
+func (l *Layout) fitting(rows []row, parameters int) (n int) {
 	if l.dialect == Postgres {
 		return len(rows)
 	}
-	limit := min(len(rows), max(statementParameters/len(l.columns), 1))
+	limit := min(len(rows), max(parameters/len(l.columns), 1))
 	for size := 0; n < limit && size < statementBytes; n++ {
 		for _, parameter := range rows[n] {
 			switch p := parameter.(type) {

@@ -190,14 +190,10 @@ func (c catalog) indexes(ctx context.Context) (all []index, _ error) {
 	return all, err
 }
 
-// exactCollation returns the collation of MySQL that tells all texts apart. utf8mb4_bin ignores trailing spaces.
-func (c catalog) exactCollation(ctx context.Context) (string, error) {
+func (c catalog) isMariaDB(ctx context.Context) (bool, error) {
 	var version string
 	err := c.db.QueryRowContext(ctx, "SELECT VERSION()").Scan(&version)
-	if strings.Contains(version, "MariaDB") {
-		return "utf8mb4_nopad_bin", err
-	}
-	return "utf8mb4_0900_bin", err
+	return strings.Contains(version, "MariaDB"), err
 }
 
 func (d *definition) classify(dialect Dialect) {

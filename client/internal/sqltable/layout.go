@@ -18,7 +18,7 @@ type Layout struct {
 	fold    string
 	readAt  time.Time
 
-	exactCollation string // the one to suggest, in MySQL
+	mariaDB bool
 	storage
 
 	// HasRivalKey means that a row's own values can violate a unique index, although its key is new.
@@ -49,7 +49,7 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 	}
 	l := &Layout{table: t, dialect: d, readAt: time.Now()}
 	if d == MySQL {
-		if l.exactCollation, err = c.exactCollation(ctx); err != nil {
+		if l.mariaDB, err = c.isMariaDB(ctx); err != nil {
 			return nil, fmt.Errorf("read the database's version: %w", err)
 		}
 	}
@@ -72,6 +72,14 @@ func (t *Table) Inspect(ctx context.Context, db Database, d Dialect) (*Layout, e
 	}
 	l.queries = l.newQueries()
 	return l, nil
+}
+
+// exactCollation returns the collation of MySQL that tells all texts apart. utf8mb4_bin ignores trailing spaces.
+func (l *Layout) exactCollation() string {
+	if l.mariaDB {
+		return "utf8mb4_nopad_bin"
+	}
+	return "utf8mb4_0900_bin"
 }
 
 func (l *Layout) unfit(format string, args ...any) error {

@@ -48,14 +48,19 @@ func (m *Merger) Merge(ctx context.Context, cells [][]string) (err error) {
 		rows[i] = parameters[i*len(m.columns):]
 	}
 	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow() && !slices.ContainsFunc(rows, m.lacksRequired) {
-		return m.writeUnproved(ctx, rows)
+		if m.dialect == Postgres {
+			return m.writeUnproved(ctx, rows)
+		}
+		if done, err := m.tryUpsert(ctx, rows); done || err != nil {
+			return err
+		}
 	}
 	if m.dialect == Postgres && slices.ContainsFunc(m.columns, func(c *column) bool { return c.class == floatClass }) {
 		_, err = m.tx.ExecContext(ctx, "SET LOCAL extra_float_digits = 3") // a session may be set to round what it reads
 	}
 
 	for len(rows) > 0 && err == nil {
-		some := rows[:m.fitting(rows)]
+		some := rows[:m.fitting(rows, statementParameters)]
 		rows = rows[len(some):]
 		for len(some) > 0 && err == nil {
 			some, err = m.writeProved(ctx, some)
@@ -85,6 +90,44 @@ func (m *Merger) writeUnproved(ctx context.Context, rows []row) error {
 		"WITH phonond_rows AS %s, phonond_updated AS (%s RETURNING u.i) %s WHERE u.i NOT IN (SELECT i FROM phonond_updated)",
 		u, m.updateFrom("phonond_rows"), m.insertFrom("phonond_rows", m.columns)), parameters...)
 	return err
+}
+
+// tryUpsert is writeUnproved for MySQL, which checks each row as a new one even if it then updates another. So a failure
+// may be harmless, as for a negative number that is added to an unsigned column. tryUpsert then undoes its writes, and
+// returns false.
+func (m *Merger) tryUpsert(ctx context.Context, rows []row) (done bool, _ error) {
+	if _, err := m.tx.ExecContext(ctx, "SAVEPOINT phonond_upsert"); err != nil {
+		return false, err
+	}
+	for len(rows) > 0 {
+		some := rows[:m.fitting(rows, upsertParameters)]
+		rows = rows[len(some):]
+		if _, err := m.tx.ExecContext(ctx, m.insertValues(m.columns, some)+m.onDuplicate(), slices.Concat(some...)...); err != nil {
+			if _, undoErr := m.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT phonond_upsert"); undoErr != nil {
+				return false, err // the transaction has ended
+			}
+			return false, nil
+		}
+	}
+	return true, nil
+}
+
+// onDuplicate returns the ending that makes an INSERT of MySQL merge the rows that exist.
+func (l *Layout) onDuplicate() string {
+	alias, added := " AS phonond_new", "phonond_new.%s"
+	if l.mariaDB {
+		alias, added = "", "VALUES(%s)"
+	}
+	var changes []string
+	for _, c := range l.columns {
+		old := l.table.quoted(MySQL) + "." + c.quoted
+		if !c.isKey() {
+			changes = append(changes, c.quoted+" = "+c.mergedWith(old, fmt.Sprintf(added, c.quoted)))
+		} else if c.moves { // unless it is assigned
+			changes = append(changes, c.quoted+" = "+old)
+		}
+	}
+	return alias + " ON DUPLICATE KEY UPDATE " + strings.Join(changes, ", ")
 }
 
 // writeProved returns the rows that it has left, because an earlier one has the same row of the table.
@@ -194,11 +237,15 @@ func (m *Merger) insertInto(ctx context.Context, columns []*column, rows []row) 
 		u, parameters := m.derivedTable(columns, rows)
 		_, err = m.tx.ExecContext(ctx, m.insertFrom(u, columns), parameters...)
 	default:
-		marks := "(?" + strings.Repeat(", ?", len(columns)-1) + ")"
-		_, err = m.tx.ExecContext(ctx, fmt.Sprintf("INSERT%s INTO %s (%s) VALUES %s", m.onConflict, m.table.quoted(m.dialect),
-			quotedNames(columns), list(rows, func(int, row) string { return marks })), slices.Concat(rows...)...)
+		_, err = m.tx.ExecContext(ctx, m.insertValues(columns, rows), slices.Concat(rows...)...)
 	}
 	return err
+}
+
+func (l *Layout) insertValues(columns []*column, rows []row) string {
+	marks := "(?" + strings.Repeat(", ?", len(columns)-1) + ")"
+	return fmt.Sprintf("INSERT%s INTO %s (%s) VALUES %s", l.onConflict, l.table.quoted(l.dialect), quotedNames(columns),
+		list(rows, func(int, row) string { return marks }))
 }
 
 func (l *Layout) insertFrom(u string, columns []*column) string {
@@ -212,8 +259,9 @@ func quotedNames(columns []*column) string {
 
 // merged returns the expression that merges a new value into the column. Either may be NULL, except a new sum, which is 0
 // if the row lacks it.
-func (c *column) merged(added string) string {
-	old := "t." + c.quoted
+func (c *column) merged(added string) string { return c.mergedWith("t."+c.quoted, added) }
+
+func (c *column) mergedWith(old, added string) string {
 	function := map[string]string{"min": "LEAST", "max": "GREATEST"}[c.Operator]
 	switch {
 	case c.Operator == "last":

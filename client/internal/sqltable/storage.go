@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 )
 
 // storage is how a database keeps a table, apart from its columns and indexes.
@@ -32,6 +33,20 @@ FROM tree JOIN pg_class c ON c.oid = id`
 
 	mysqlEngine = `SELECT engine FROM information_schema.tables` + mysqlTable +
 		` AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions <> 'YES')`
+
+	// mysqlUniform reports whether an upsert does the same as an update or an insertion: the table has no other unique
+	// key, no automatic id and no trigger. The catalog shows triggers only to a user with their privilege.
+	mysqlUniform = `SELECT (SELECT table_type = 'BASE TABLE' FROM information_schema.tables` + mysqlTable + `)
+    AND (SELECT COUNT(DISTINCT index_name) = 1 FROM information_schema.statistics` + mysqlTable + ` AND non_unique = 0)
+    AND NOT EXISTS (SELECT 1 FROM information_schema.columns` + mysqlTable + ` AND extra LIKE '%auto_increment%')
+    AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
+        WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?)
+    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges` + mysqlTable + ` AND ` + mysqlSeesTriggers + `)
+        OR EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE ` + mysqlSeesTriggers + `)
+        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges
+            WHERE table_schema = COALESCE(?, DATABASE()) AND ` + mysqlSeesTriggers + `))
+    AND NOT FIND_IN_SET('EMPTY_STRING_IS_NULL', @@sql_mode)`
+	mysqlSeesTriggers = `privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()`
 
 	// SQLite looks for a table in the database temp first, which has the number 1.
 	sqliteSchema = `SELECT coalesce(?1, d.name) FROM pragma_database_list d CROSS JOIN pragma_table_info(?2, d.name)
@@ -68,8 +83,20 @@ func (l *Layout) checkMySQL(ctx context.Context, c catalog) error {
 		return err
 	}
 	isolation, err := MySQLVariable(ctx, c.db, "t%_isolation")
+	if err != nil {
+		return err
+	}
 	l.dirtyReads = isolation == "READ-UNCOMMITTED"
-	return err
+
+	// A server that only speaks MySQL's protocol may lack these views. Its rows are all proved.
+	var uniform sql.NullBool
+	arguments := append(slices.Repeat(c.arguments(), 5), c.arguments()[0])
+	if c.db.QueryRowContext(ctx, mysqlUniform, arguments...).Scan(&uniform) == nil && uniform.Bool {
+		revokes, err := MySQLVariable(ctx, c.db, "partial_revokes") // which the views do not show
+		l.uniform = revokes != "ON"
+		return err
+	}
+	return nil
 }
 
 // CheckEngine returns an [UnfitError] if a table of MySQL exists, and cannot roll back.

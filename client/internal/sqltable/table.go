@@ -123,7 +123,7 @@ var fittingTypes = map[cell.Tag][3]string{
 func (l *Layout) typeFor(tag cell.Tag) string {
 	name := fittingTypes[tag][l.dialect-Postgres]
 	if tag == cell.Text && l.dialect == MySQL {
-		name += " COLLATE " + l.exactCollation
+		name += " COLLATE " + l.exactCollation()
 	}
 	return name
 }

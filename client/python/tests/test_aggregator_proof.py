@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Dict, List
 from unittest import mock
 
+from phonond._internal.aggregation.table import catalog
 from phonond._internal.aggregation.table.totals import Totals
 
 from . import workers
@@ -319,6 +320,34 @@ class MysqlTest(Servers, workers.InMysql):
         self.count("a", "b", error="wait until the table is mended.*slug")
         self.assertEqual(self.live("a", "b"), [1, 1])
         self.mend("ALTER TABLE t DROP INDEX slug", {"a": 1, "b": 1})
+
+    def check_large_record_is_exact_and_proved_in_full_only_if_need_be(self) -> None:
+        keys = [f"k{i}" for i in range(12_000)]
+        self.create()
+        self.sql("ALTER TABLE t MODIFY n BIGINT UNSIGNED NOT NULL")
+        self.count(*keys[::2])
+
+        def updates() -> int:
+            return int(self.sql("SHOW GLOBAL STATUS LIKE 'Com_update_multi'")[0][1])
+
+        def store(*events: Dict[str, Any]) -> int:
+            """Returns the number of statements that have updated proved rows."""
+            before = updates()
+            self.add([((key, 1), event) for key in keys for event in events])
+            self.count()
+            return updates() - before
+
+        # The server of these tests has no accounts if it is MariaDB, so the clients cannot rule out triggers.
+        with mock.patch.object(catalog, "_is_uniform_in_mysql", catalog._is_uniform_in_mysql if ORACLE else mock.Mock()):
+            store({"n": 2, "x": 0.5, "seen": HOUR, "who": "ann"})
+            sampled, proved = store({"n": 1, "seen": HOUR.replace(year=2001)}), store({"n": -1, "x": 1.0})
+        self.assertEqual(sampled < proved - 2, ORACLE or type(self.worker) is workers.PythonWorker)
+        self.assertEqual(
+            self.sql("SELECT n, x, YEAR(seen), who, COUNT(*) FROM t GROUP BY 1, 2, 3, 4 ORDER BY n"),
+            [(n, 1.5, HOUR.year, "ann", 6000) for n in (2, 3)])
+
+        self.assign("spoils", "UPDATE", "n", "IF(NEW.k LIKE 'k777_', 0, NEW.n)")
+        self.count(*keys, error="close: .*k777.* but has 0")
 
     def check_timestamp_in_the_key_does_not_move(self) -> None:
         self.create(key="TIMESTAMP DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP")

@@ -130,6 +130,20 @@ _MYSQL_TYPES = {
     "float": Type.SINGLE, "double": Type.FLOAT, "decimal": Type.DECIMAL, "uuid": Type.UUID, "date": Type.DATE,
     "datetime": Type.TIME, "timestamp": Type.INSTANT,
 }
+_MYSQL_TABLE = "table_schema = COALESCE(?, DATABASE()) AND table_name = ?"
+_MYSQL_SEES_TRIGGERS = "privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()"
+_MYSQL_UNIFORM = f"""
+    SELECT (SELECT table_type = 'BASE TABLE' FROM information_schema.tables WHERE {_MYSQL_TABLE})
+    AND (SELECT COUNT(DISTINCT index_name) = 1 FROM information_schema.statistics
+        WHERE {_MYSQL_TABLE} AND non_unique = 0)
+    AND NOT EXISTS (SELECT 1 FROM information_schema.columns WHERE {_MYSQL_TABLE} AND LOCATE('auto_increment', extra))
+    AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
+        WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?)
+    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges WHERE {_MYSQL_TABLE} AND {_MYSQL_SEES_TRIGGERS})
+        OR EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE {_MYSQL_SEES_TRIGGERS})
+        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges
+            WHERE table_schema = COALESCE(?, DATABASE()) AND {_MYSQL_SEES_TRIGGERS}))
+    AND NOT FIND_IN_SET('EMPTY_STRING_IS_NULL', @@sql_mode)"""
 
 
 def _query_mysql(session: Session, statement: str, parameters: Sequence[Any] = ()) -> List[Tuple[Any, ...]]:
@@ -152,6 +166,20 @@ def nontransactional_engine(session: Session, name: Name) -> str:
     engines = _information(session, name, "engine", "tables",
                            "AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions <> 'YES')")
     return next((engine for engine, in engines), "")
+
+
+def _is_uniform_in_mysql(session: Session, name: Name) -> bool:
+    """Whether an upsert does the same as an update or an insertion.
+
+    It does if the table has no other unique key, no automatic id and no trigger. The catalog shows triggers only to a
+    user with their privilege, and does not show partial revokes.
+    """
+    schema = name[0] if len(name) > 1 else None
+    try:
+        [(uniform,)] = session.query(_MYSQL_UNIFORM, [schema, name[-1]] * 5 + [schema])
+    except Exception:  # a server that only speaks MySQL's protocol may lack these views
+        return False
+    return bool(uniform) and mysql_variable(session, "partial_revokes") != "ON"
 
 
 def _read_mysql(session: Session, name: Name) -> Catalog:
@@ -184,7 +212,7 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
         _information(session, name, "index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
     return Catalog(
         columns, [dict.fromkeys(parts, "=") for parts in indexes.values() if all(parts.values())],
-        nontransactional_engine(session, name), mariadb=bool(mariadb),
+        nontransactional_engine(session, name), mariadb=bool(mariadb), uniform=_is_uniform_in_mysql(session, name),
         dirty_reads=mysql_variable(session, "t%_isolation") == "READ-UNCOMMITTED")
 
 

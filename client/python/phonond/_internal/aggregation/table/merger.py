@@ -6,6 +6,7 @@ and reads all of them back.
 
 import itertools
 import json
+from contextlib import suppress
 from operator import itemgetter
 from typing import Any, Dict, List, Sequence, Tuple
 
@@ -45,12 +46,15 @@ class Merger:
         columns = [column.write_all(values) for column, values in zip(self._columns, [*self._split(keys), *fields])]
         rows = list(zip(*columns))
         complete = all(column.nullable or None not in values for column, values in zip(self._columns, columns))
-        if complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and not proof.needs_each_row(self._layout):
+        sampled = complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and not proof.needs_each_row(self._layout)
+        if sampled and self._dialect == POSTGRES:
             return self._write_unproved(rows)
         if self._dialect == POSTGRES and any(column.type is Type.FLOAT for column in self._columns):
             self._session.execute("SET LOCAL extra_float_digits = 3")  # a session may be set to round what it reads
         try:
             with mysql_settings(self._session, self._layout, writes=True):
+                if sampled and self._try_upsert(rows):
+                    return
                 for some in batch.batches(self._dialect, rows):
                     while some:
                         some = self._write_proved(some)
@@ -79,6 +83,28 @@ class Merger:
             f"WITH phonond_rows AS {u}, phonond_updated AS ({self._update_from('phonond_rows')} RETURNING u.i) "
             f"{self._insert_from('phonond_rows', self._columns)} WHERE u.i NOT IN (SELECT i FROM phonond_updated)",
             parameters)
+
+    def _try_upsert(self, rows: Rows) -> bool:
+        """Like _write_unproved, for MySQL, which checks each row as a new one even if it then updates another.
+
+        So a failure may be harmless, as for a negative number that is added to an unsigned column. This then undoes its
+        writes, and returns False.
+        """
+        alias, added = ("", "VALUES({})") if self._layout.catalog.mariadb else (" AS phonond_new", "phonond_new.{}")
+        table = self._layout.table
+        changes = [f"{column.quoted} = {_merged(column, added.format(column.quoted), table)}"
+                   for column in self._layout.fields]
+        changes += [f"{key.quoted} = {table}.{key.quoted}" for key in self._layout.keys if key.moves]
+        self._session.execute("SAVEPOINT phonond_upsert")
+        try:
+            for some in batch.batches(self._dialect, rows):
+                self._insert_into(self._columns, some, f"{alias} ON DUPLICATE KEY UPDATE {', '.join(changes)}")
+        except Exception:
+            with suppress(Exception):  # the transaction has ended
+                self._session.execute("ROLLBACK TO SAVEPOINT phonond_upsert")
+                return False
+            raise
+        return True
 
     def _write_proved(self, rows: Rows) -> Rows:
         """Returns the rows that it has left, because an earlier one has the same row of the table."""
@@ -173,13 +199,13 @@ class Merger:
                     "policy that hides its row") from error
             raise
 
-    def _insert_into(self, columns: List[Column], rows: Rows) -> None:
+    def _insert_into(self, columns: List[Column], rows: Rows, ending: str = "") -> None:
         if self._dialect == POSTGRES:
             u, parameters = batch.derived_table(columns, rows)
             return self._session.execute(self._insert_from(u, columns), parameters)
         values = ", ".join([f"({', '.join('?' * len(columns))})"] * len(rows))
         self._session.execute(
-            f"INSERT{self._on_conflict()} INTO {self._layout.table} ({_names(columns)}) VALUES {values}",
+            f"INSERT{self._on_conflict()} INTO {self._layout.table} ({_names(columns)}) VALUES {values}{ending}",
             list(itertools.chain.from_iterable(rows)))
 
     def _insert_from(self, u: str, columns: List[Column]) -> str:
@@ -191,9 +217,9 @@ def _names(columns: Sequence[Column]) -> str:
     return ", ".join(column.quoted for column in columns)
 
 
-def _merged(column: Column, new: str) -> str:
-    """Returns the new value of a column of t. An absent value is NULL, or 0 for a sum, and changes nothing."""
-    operator, old = column.operator, "t." + column.quoted
+def _merged(column: Column, new: str, table: str = "t") -> str:
+    """Returns the new value of a column. An absent value is NULL, or 0 for a sum, and changes nothing."""
+    operator, old = column.operator, f"{table}.{column.quoted}"
     if operator == "last":
         return f"COALESCE({new}, {old})"
     if operator != "sum":

@@ -38,7 +38,13 @@ def selected(column: Column, value: str) -> str:
 
 def needs_each_row(layout: Layout) -> bool:
     """Whether some rows prove nothing about the others."""
-    return not layout.catalog.uniform or any(column.syntax is Syntax.UNKNOWN for column in layout.keys + layout.fields)
+    return not layout.catalog.uniform or any(map(_is_unreliable, layout.keys + layout.fields))
+
+
+def _is_unreliable(column: Column) -> bool:
+    if column.dialect == MYSQL:  # even in its strict mode, it changes some texts that it parses or converts
+        return column.syntax is not None or column.charset not in ("", "utf8mb4")
+    return column.syntax is Syntax.UNKNOWN
 
 
 def prove(layout: Layout, rows: Rows, before: Rows, after: Rows) -> None:
