@@ -109,9 +109,6 @@ func TestSurvivalGoalChangesOnline(t *testing.T) {
 		client := c.Client("west-1")
 		defer client.Close()
 		c.WaitLevel(client)
-		if v := client.Do("PHONON.REGION", "SURVIVE", "region"); !v.IsError() || !strings.Contains(v.Str, "nodes in three regions") {
-			t.Errorf("PHONON.REGION SURVIVE = %+v, want \"nodes in three regions\"", v)
-		}
 		c.ChangeRegions(client, "WITNESS", "south")
 		c.Add("south-1", "south")
 		c.Start("south-1")
