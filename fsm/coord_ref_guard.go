@@ -65,9 +65,11 @@ var guardFields = []string{acceptedField, checkedField, uncertainField}
 
 // guardField returns the number that one of the [guardFields] has for a generation, and whether it is about that one.
 func guardField(h object.Hash, field, generation string) (n uint64, ok bool) {
-	text, _ := h.Get([]byte(field))
+	text, found := h.Get([]byte(field))
 	about, number, _ := strings.Cut(text, " ")
-	n, _ = strconv.ParseUint(number, 10, 64)
+	if found {
+		n, _ = strconv.ParseUint(number, 10, 64)
+	}
 	return n, about == generation
 }
 

@@ -56,14 +56,14 @@ func (m *machine) storedSinceSharing(e *record) bool { return e.revision.version
 // canEditInPlace reports whether edit may reuse the nodes of c. It can tell only for the most recently
 // looked-up key, and returns false for all others. The index of dead letters and the mirror may need the old value.
 func (t *txn) canEditInPlace(c object.Collection) bool {
-	m, n := t.untracked, t.seen.item
+	m, n := t.untracked, t.seen.last.item
 	switch {
-	case !t.seen.valid || n == nil || n.Val.Object() != c || !m.owns(&n.Val):
+	case n == nil || n.Val.Object() != c || !m.owns(&n.Val):
 		return false
 	case isCompletionsKey(n.Key) && hasLetterIndex(&n.Val):
 		return false
 	}
-	return m.cfg.Changes == nil || !m.cfg.Changes.WantsOld(t.seen.db, n.Key)
+	return m.cfg.Changes == nil || !m.cfg.Changes.WantsOld(t.seen.last.db, n.Key)
 }
 
 // finishEdit commits or rolls back all of the command's edits.

@@ -20,13 +20,7 @@ type txn struct {
 	events     []Event
 	edits      []object.Collection        // the collections that the command is editing
 	editSet    map[object.Collection]bool // the edits slice as a set, built if it is long: see [txn.edited]
-	// seen caches the result of the last key lookup.
-	seen struct {
-		valid bool
-		db    int
-		key   []byte
-		item  *dict.Item[record]
-	}
+	seen       lookups
 	lockScript scriptRun // the memory for [lockScript.run]
 
 	unversionedChanges
@@ -99,8 +93,7 @@ func (t *txn) reset(m *machine, db int) {
 	clear(t.edits)
 	t.edits = t.edits[:0]
 	t.editSet = nil
-	t.seen.valid = false
-	t.seen.item = nil
+	t.seen.reset()
 }
 
 // staged returns the command's pending change of a key, or nil.
@@ -314,7 +307,7 @@ func (t *txn) flush(db int) {
 	}
 	t.keys = kept
 	t.index = nil
-	t.seen.valid = false
+	t.seen.reset()
 	if !t.receiving() {
 		return
 	}

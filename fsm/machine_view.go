@@ -69,8 +69,7 @@ func (v *view) findIn(db int, key []byte) *record {
 	return nil
 }
 
-// lookup returns a key's item as of the start of the command, even if expired, or nil. It caches the last
-// result, because a command usually writes the key that it has just read.
+// lookup returns a key's item as of the start of the command, even if expired, or nil.
 func (v *view) lookup(db int, key []byte) *dict.Item[record] {
 	t := v.tx
 	switch {
@@ -82,14 +81,53 @@ func (v *view) lookup(db int, key []byte) *dict.Item[record] {
 		return n
 	case t.flushed[db]:
 		return nil
-	case !t.seen.valid || t.seen.db != db || string(t.seen.key) != string(key):
-		t.seen.db = db
-		t.seen.key = key
-		t.seen.valid = true
-		t.seen.item = v.untracked.ks[db].keys.Get(key)
-		v.readsKey(db, key, t.seen.item)
+	case !t.seen.recall(db, key):
+		t.seen.add(db, key, v.untracked.ks[db].keys.Get(key))
+		v.readsKey(db, key, t.seen.last.item)
 	}
-	return t.seen.item
+	return t.seen.last.item
+}
+
+// lookups caches a command's latest lookups. A command usually writes the keys that it has read, and one on a resource
+// reads the same few keys many times.
+type lookups struct {
+	last   foundKey // the result of the latest lookup
+	recent [fewKeys]foundKey
+	keys   [fewKeys][]byte // copies, in buffers that later commands reuse
+	added  int
+}
+
+type foundKey struct {
+	db   int
+	item *dict.Item[record] // nil if the key does not exist
+}
+
+// maxCachedKey bounds the buffers of [lookups].
+const maxCachedKey = 512
+
+// recall sets l.last and returns true if a key is in the cache.
+func (l *lookups) recall(db int, key []byte) bool {
+	for i := range min(l.added, fewKeys) {
+		if l.recent[i].db == db && string(l.keys[i]) == string(key) {
+			l.last = l.recent[i]
+			return true
+		}
+	}
+	return false
+}
+
+func (l *lookups) add(db int, key []byte, item *dict.Item[record]) {
+	l.last = foundKey{db, item}
+	if len(key) <= maxCachedKey {
+		i := l.added % fewKeys
+		l.recent[i], l.keys[i] = l.last, append(l.keys[i][:0], key...)
+		l.added++
+	}
+}
+
+func (l *lookups) reset() {
+	clear(l.recent[:min(l.added, fewKeys)])
+	l.last, l.added = foundKey{}, 0
 }
 
 // get returns the object of type T under a key, or T's zero value if the key does not exist. ok is
