@@ -44,7 +44,8 @@ func (c *cluster) start(t *testing.T) *clientPort {
 	c.StartAll()
 	time.Sleep(10 * time.Second) // virtual time in which the nodes finish setting up the cluster
 	leader := c.ports[c.Leader(region)]
-	steps := []step{{newRequest("$40", "SCRIPT", "LOAD", release)}}
+	// WAIT keeps a follower from becoming the spare, whose batches would wait for virtual time.
+	steps := []step{{newRequest(":2", "WAIT", "2", "0")}, {newRequest("$40", "SCRIPT", "LOAD", release)}}
 	for i := 0; i < keys; {
 		args := []string{"MSET"}
 		for end := i + 1000; i < end; i++ {
