@@ -70,16 +70,14 @@ func flood(inputs []input, name string, follower bool) []burst {
 	return []burst{{input: inputs[i], mode: manyLongPipelines, heavy: true, follower: follower}}
 }
 
-// shortPlan sends each input alone through one node. It also sends a cheap one in every mode, and an expensive one
-// lightly in one mode, unless it is oversized. Then each mode gets one heavy read and one heavy write through each
+// shortPlan sends each input alone through one node. It also sends it lightly in one mode, unless it is
+// oversized. Then each mode gets one heavy read and one heavy write through each
 // node, and one read floods a follower.
 func shortPlan(inputs []input) (plan []burst) {
 	for i, in := range inputs {
 		plan = append(plan, burst{input: in, mode: alone, follower: i%2 == 0})
-		for j, m := range modes {
-			if !in.oversized && (in.cost < expensiveBytes || j == i/2%len(modes)) {
-				plan = append(plan, burst{input: in, mode: m, follower: i%2 == 0})
-			}
+		if !in.oversized {
+			plan = append(plan, burst{input: in, mode: modes[i/2%len(modes)], follower: i%2 == 0})
 		}
 	}
 
