@@ -161,6 +161,7 @@ func TestEditsOfALongStringRarelyCopyIt(t *testing.T) {
 			r.do(strings.Fields(fmt.Sprintf(args, i))...)
 			r.do("GETBIT", "k", "5")
 			r.do("STRLEN", "k")
+			r.do("BITPOS", "k", "0")
 			r.do("EXPIRE", "k", "1000")
 		}
 		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > edits*size/25 {

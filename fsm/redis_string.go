@@ -52,12 +52,12 @@ var stringCommands = cmddef.Group("string",
 	write("incrbyfloat", 3, 1, incrbyfloatCmd, "key increment", "Increments a floating-point number.").
 		Flags(command.DenyOOM|command.Fast).Since("2.6.0").Complexity("O(1)"),
 	write("append", 3, 1, appendCmd, "key value", "Appends to a string, and returns its new length.").
-		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW insert").Complexity("O(√N+M)"),
+		Flags(command.DenyOOM|command.Fast).Since("2.0.0").Access("RW insert").Complexity("O(1)"),
 	read("strlen", 2, 1, strlenCmd, "key", "Returns the length of a string in bytes, or 0 if the key does not exist.").
 		Flags(command.Fast).Since("2.2.0").Access("RO").Complexity("O(1)"),
 	write("setrange", 4, 1, setrangeCmd, "key offset value",
 		"Overwrites part of a string, and returns its new length.").
-		Flags(command.DenyOOM).Since("2.2.0").Access("RW update").Complexity("O(√N+M)"),
+		Flags(command.DenyOOM).Since("2.2.0").Access("RW update").Complexity("O(M)"),
 	read("getrange", 4, 1, getrangeCmd, "key start end", "Returns a substring.").Since("2.4.0").Complexity("O(M)"),
 	read("substr", 4, 1, getrangeCmd, "key start end", "Returns a substring. The old name of GETRANGE.").
 		Since("1.0.0").Complexity("O(M)"),

@@ -16,7 +16,7 @@ import (
 var BitmapCommands = cmddef.Group("bitmap",
 	write("setbit", 4, 1, setbitCmd, "key offset value",
 		"Sets or clears a bit of a string, growing it as needed, and returns the previous bit.").
-		Flags(command.DenyOOM).Since("2.2.0").Complexity("O(√N)"),
+		Flags(command.DenyOOM).Since("2.2.0").Complexity("O(1)"),
 	read("getbit", 3, 1, getbitCmd, "key offset", "Returns a bit of a string, or 0 beyond its end.").
 		Flags(command.Fast).Since("2.2.0").Complexity("O(1)"),
 	read("bitcount", -2, 1, bitcountCmd, "key [start end [BYTE|BIT]]", "Counts the set bits in a string.").
@@ -30,7 +30,7 @@ var BitmapCommands = cmddef.Group("bitmap",
 	write("bitfield", -2, 1, bitfieldCmd,
 		"key [GET encoding offset | [OVERFLOW WRAP|SAT|FAIL] SET encoding offset value | INCRBY encoding offset increment ...]",
 		"Reads and changes integers of any width in a string.").
-		Flags(command.DenyOOM).Since("3.2.0").NoOp(bitfieldNoOp).AccessBy(bitfieldAccess).Complexity("O(√N+M)"),
+		Flags(command.DenyOOM).Since("3.2.0").NoOp(bitfieldNoOp).AccessBy(bitfieldAccess).Complexity("O(M)"),
 	read("bitfield_ro", -2, 1, bitfieldROCmd, "key [GET encoding offset [GET encoding offset ...]]",
 		"Reads integers of any width in a string.").
 		Flags(command.Fast).Since("6.0.0").Complexity("O(M)"),
@@ -317,17 +317,19 @@ func parseBitposRange(args [][]byte, n int) (r bitRange, endless bool, errReply 
 // findBit returns the position of the first bit of a range that is set, or clear if set is false.
 // It returns -1 if there is none.
 func findBit(v View, value *object.Value, r bitRange, set bool) int64 {
-	first := r.from >> 3
-	s := value.Substr(int(first), int(r.to>>3)+1)
 	flip := byte(0xff)
 	if set {
 		flip = 0
 	}
-	for i := first; i <= r.to>>3; i++ {
+	var part string // what is left of a part that starts at byte i
+	for i := r.from >> 3; i <= r.to>>3; i, part = i+1, part[1:] {
+		if part == "" { // the parts double, so that an early match does not pay for the whole range
+			part = value.Substr(int(i), int(min(2*i-r.from>>3+bytesPerLookup, r.to>>3+1)))
+		}
 		if i%bytesPerLookup == bytesPerLookup-1 {
 			v.Compare(1)
 		}
-		if b := (s[i-first] ^ flip) & r.mask(i); b != 0 {
+		if b := (part[0] ^ flip) & r.mask(i); b != 0 {
 			return i*8 + int64(bits.LeadingZeros8(b))
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 var (
 	// sublinear removes the terms that grow more slowly than a value.
-	sublinear = strings.NewReplacer("log(N)", "", "√N", "", "O(N) in all", "")
+	sublinear = strings.NewReplacer("log(N)", "", "O(N) in all", "")
 	linear    = regexp.MustCompile(`[NCRS]`)
 )
 
@@ -17,7 +17,7 @@ func TestAllocationsFollowTheStatedComplexity(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The large values have 40 times the size. Its square root is less than this.
+	// The large values have 40 times the size. An edit of a string costs its square root, which is less than this.
 	const factor, slack = 7, 8 << 10
 	checked := 0
 	for _, c := range commandsOnKeys() {
