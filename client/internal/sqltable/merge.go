@@ -17,8 +17,9 @@ const sampleRows = 1000
 // others, and reads all of them back.
 type Merger struct {
 	*Layout
-	tx     Database
-	proved int
+	tx      Database
+	proved  int
+	upserts *bool // the result of [Layout.isUniformInMySQL], once it is needed
 }
 
 // Merger returns one for a transaction whose connection has the settings of [Layout.Session].
@@ -47,7 +48,7 @@ func (m *Merger) Merge(ctx context.Context, cells [][]string) (err error) {
 		}
 		rows[i] = parameters[i*len(m.columns):]
 	}
-	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow() && !slices.ContainsFunc(rows, m.lacksRequired) {
+	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow(ctx) && !slices.ContainsFunc(rows, m.lacksRequired) {
 		if m.dialect == Postgres {
 			return m.writeUnproved(ctx, rows)
 		}

@@ -20,13 +20,18 @@ type DifferenceError string
 func (e DifferenceError) Error() string { return string(e) }
 
 // needsEachRow reports whether some rows prove nothing about the others.
-func (l *Layout) needsEachRow() bool {
-	return !l.uniform || slices.ContainsFunc(l.columns, func(c *column) bool {
-		if l.dialect == MySQL { // even in its strict mode, it changes some texts that it parses or converts
-			return c.syntax != noSyntax || c.charset != "" && c.charset != "utf8mb4"
-		}
-		return c.syntax == unknownSyntax
-	})
+func (m *Merger) needsEachRow(ctx context.Context) bool {
+	if m.dialect != MySQL {
+		return !m.uniform || slices.ContainsFunc(m.columns, func(c *column) bool { return c.syntax == unknownSyntax })
+	}
+	// Even in its strict mode, MySQL changes some texts that it parses or converts.
+	if slices.ContainsFunc(m.columns, func(c *column) bool { return c.syntax != noSyntax || c.charset != "" && c.charset != "utf8mb4" }) {
+		return true
+	}
+	if m.upserts == nil {
+		m.upserts = new(m.isUniformInMySQL(ctx, m.tx))
+	}
+	return !*m.upserts
 }
 
 // find returns the table's row for each of the given ones. Its key is nil if there is none. With lock, find locks the

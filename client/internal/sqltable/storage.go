@@ -11,7 +11,7 @@ import (
 
 // storage is how a database keeps a table, apart from its columns and indexes.
 type storage struct {
-	uniform    bool // it is known that no trigger, rule, policy or child table treats some rows apart
+	uniform    bool // PostgreSQL has no trigger, rule, policy or child table that treats some rows apart
 	dirtyReads bool // MySQL's sessions have the isolation level READ UNCOMMITTED
 	// onConflict keeps a constraint of SQLite from replacing another key's row. It is empty unless one would, because it
 	// overrides the statements of triggers too.
@@ -41,12 +41,12 @@ FROM tree JOIN pg_class c ON c.oid = id`
     AND NOT EXISTS (SELECT 1 FROM information_schema.columns` + mysqlTable + ` AND extra LIKE '%auto_increment%')
     AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
         WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?)
-    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges` + mysqlTable + ` AND ` + mysqlSeesTriggers + `)
-        OR EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE ` + mysqlSeesTriggers + `)
-        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges
-            WHERE table_schema = COALESCE(?, DATABASE()) AND ` + mysqlSeesTriggers + `))
+    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges WHERE ` + mysqlSeesTriggers + `
+            AND CAST(table_name AS BINARY) = CAST(? AS BINARY))
+        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges WHERE ` + mysqlSeesTriggers + `))
     AND NOT FIND_IN_SET('EMPTY_STRING_IS_NULL', @@sql_mode)`
-	mysqlSeesTriggers = `privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()`
+	mysqlSeesTriggers = `privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()
+            AND CAST(table_schema AS BINARY) = CAST(COALESCE(?, DATABASE()) AS BINARY)`
 
 	// SQLite looks for a table in the database temp first, which has the number 1.
 	sqliteSchema = `SELECT coalesce(?1, d.name) FROM pragma_database_list d CROSS JOIN pragma_table_info(?2, d.name)
@@ -83,20 +83,26 @@ func (l *Layout) checkMySQL(ctx context.Context, c catalog) error {
 		return err
 	}
 	isolation, err := MySQLVariable(ctx, c.db, "t%_isolation")
-	if err != nil {
-		return err
-	}
 	l.dirtyReads = isolation == "READ-UNCOMMITTED"
+	return err
+}
 
-	// A server that only speaks MySQL's protocol may lack these views. Its rows are all proved.
+// isUniformInMySQL runs [mysqlUniform] in a transaction that has written the table, and so keeps it from being
+// altered. It returns false after an error, as from a server that only speaks MySQL's protocol.
+//
+// The catalog lists a new privilege at once, but hides triggers by the privileges that the session has cached. USE
+// renews those on its database. Nothing renews global ones, so they do not count.
+func (l *Layout) isUniformInMySQL(ctx context.Context, tx Database) bool {
+	var database string
 	var uniform sql.NullBool
-	arguments := append(slices.Repeat(c.arguments(), 5), c.arguments()[0])
-	if c.db.QueryRowContext(ctx, mysqlUniform, arguments...).Scan(&uniform) == nil && uniform.Bool {
-		revokes, err := MySQLVariable(ctx, c.db, "partial_revokes") // which the views do not show
-		l.uniform = revokes != "ON"
-		return err
+	if tx.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database) != nil {
+		return false
 	}
-	return nil
+	if _, err := tx.ExecContext(ctx, "USE "+MySQL.quote(database)); err != nil {
+		return false
+	}
+	name := catalog{dialect: MySQL, table: l.table}.arguments()
+	return tx.QueryRowContext(ctx, mysqlUniform, append(slices.Repeat(name, 5), name[0])...).Scan(&uniform) == nil && uniform.Bool
 }
 
 // CheckEngine returns an [UnfitError] if a table of MySQL exists, and cannot roll back.

@@ -4,12 +4,15 @@ import os
 import subprocess
 import sys
 import tempfile
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any, Dict, List
 from unittest import mock
 
+import pymysql
 from phonond._internal.aggregation.table import catalog
 from phonond._internal.aggregation.table.totals import Totals
 
@@ -19,6 +22,12 @@ from .harness import CHECKOUT, nodes, until
 from .test_aggregator_table import HOUR
 
 LAST_RELEASE = "8ca605e1"  # 0.7.0
+
+
+def _query(db: Any, statement: str, parameters: Any = ()) -> List[Any]:
+    cursor = db.cursor()
+    cursor.execute(statement.replace("?", "%s"), parameters)
+    return list(cursor.fetchall())
 
 
 class EachDatabase:
@@ -326,6 +335,8 @@ class MysqlTest(Servers, workers.InMysql):
         self.create()
         self.sql("ALTER TABLE t MODIFY n BIGINT UNSIGNED NOT NULL")
         self.count(*keys[::2])
+        if ORACLE:
+            self.sql("GRANT TRIGGER ON test.* TO root@localhost, ''@localhost")
 
         def updates() -> int:
             return int(self.sql("SHOW GLOBAL STATUS LIKE 'Com_update_multi'")[0][1])
@@ -338,7 +349,7 @@ class MysqlTest(Servers, workers.InMysql):
             return updates() - before
 
         # The server of these tests has no accounts if it is MariaDB, so the clients cannot rule out triggers.
-        with mock.patch.object(catalog, "_is_uniform_in_mysql", catalog._is_uniform_in_mysql if ORACLE else mock.Mock()):
+        with mock.patch.object(catalog, "is_uniform_in_mysql", catalog.is_uniform_in_mysql if ORACLE else mock.Mock()):
             store({"n": 2, "x": 0.5, "seen": HOUR, "who": "ann"})
             sampled, proved = store({"n": 1, "seen": HOUR.replace(year=2001)}), store({"n": -1, "x": 1.0})
         self.assertEqual(sampled < proved - 2, ORACLE or type(self.worker) is workers.PythonWorker)
@@ -348,6 +359,21 @@ class MysqlTest(Servers, workers.InMysql):
 
         self.assign("spoils", "UPDATE", "n", "IF(NEW.k LIKE 'k777_', 0, NEW.n)")
         self.count(*keys, error="close: .*k777.* but has 0")
+
+    @unittest.skipUnless(ORACLE, "MariaDB has no accounts here")
+    def test_trigger_is_noticed_by_a_connection_that_is_older_than_its_privilege(self) -> None:
+        for i, scope in enumerate(["test.*", "*.*", "TEST.*"]):
+            self.create()
+            self.assign("spoils", "INSERT", "n", "IF(NEW.k LIKE 'k777_', 0, NEW.n)")
+            self.sql(f"CREATE USER u{i}@localhost")
+            self.sql(f"GRANT SELECT, INSERT, UPDATE, CREATE ON test.* TO u{i}@localhost")
+            with closing(pymysql.connect(**self.address, user=f"u{i}")) as db:
+                self.sql(f"GRANT TRIGGER ON {scope} TO u{i}@localhost")
+                session = mock.Mock(query=partial(_query, db), execute=partial(_query, db))
+                self.assertFalse(catalog.is_uniform_in_mysql(session, ("t",)), scope)
+                self.sql("DROP TRIGGER spoils")
+                db.commit()
+                self.assertEqual(catalog.is_uniform_in_mysql(session, ("t",)), scope == "test.*")
 
     def check_timestamp_in_the_key_does_not_move(self) -> None:
         self.create(key="TIMESTAMP DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP")

@@ -19,7 +19,7 @@ class Catalog(NamedTuple):
     engine: str = ""  # MySQL's, if it has no transactions
     volatile: Optional[Tuple[Any, ...]] = None  # PostgreSQL's unlogged table or partition, and whether it is temporary
     mariadb: bool = False
-    uniform: bool = False  # whether it is known that no trigger, rule, policy or child table treats some rows apart
+    uniform: bool = False  # whether PostgreSQL has no trigger, rule, policy or child table that treats rows apart
     dirty_reads: bool = False  # whether MySQL's session has the isolation level READ UNCOMMITTED
     schema: str = ""  # the quoted name of SQLite's database that has the table
     replaces: bool = False  # whether a constraint of SQLite has ON CONFLICT REPLACE or IGNORE
@@ -131,7 +131,8 @@ _MYSQL_TYPES = {
     "datetime": Type.TIME, "timestamp": Type.INSTANT,
 }
 _MYSQL_TABLE = "table_schema = COALESCE(?, DATABASE()) AND table_name = ?"
-_MYSQL_SEES_TRIGGERS = "privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()"
+_MYSQL_SEES_TRIGGERS = """privilege_type = 'TRIGGER' AND REPLACE(grantee, '''', '') = CURRENT_USER()
+    AND CAST(table_schema AS BINARY) = CAST(COALESCE(?, DATABASE()) AS BINARY)"""
 _MYSQL_UNIFORM = f"""
     SELECT (SELECT table_type = 'BASE TABLE' FROM information_schema.tables WHERE {_MYSQL_TABLE})
     AND (SELECT COUNT(DISTINCT index_name) = 1 FROM information_schema.statistics
@@ -139,10 +140,9 @@ _MYSQL_UNIFORM = f"""
     AND NOT EXISTS (SELECT 1 FROM information_schema.columns WHERE {_MYSQL_TABLE} AND LOCATE('auto_increment', extra))
     AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
         WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table = ?)
-    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges WHERE {_MYSQL_TABLE} AND {_MYSQL_SEES_TRIGGERS})
-        OR EXISTS (SELECT 1 FROM information_schema.user_privileges WHERE {_MYSQL_SEES_TRIGGERS})
-        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges
-            WHERE table_schema = COALESCE(?, DATABASE()) AND {_MYSQL_SEES_TRIGGERS}))
+    AND (EXISTS (SELECT 1 FROM information_schema.table_privileges
+            WHERE {_MYSQL_SEES_TRIGGERS} AND CAST(table_name AS BINARY) = CAST(? AS BINARY))
+        OR EXISTS (SELECT 1 FROM information_schema.schema_privileges WHERE {_MYSQL_SEES_TRIGGERS}))
     AND NOT FIND_IN_SET('EMPTY_STRING_IS_NULL', @@sql_mode)"""
 
 
@@ -168,18 +168,20 @@ def nontransactional_engine(session: Session, name: Name) -> str:
     return next((engine for engine, in engines), "")
 
 
-def _is_uniform_in_mysql(session: Session, name: Name) -> bool:
-    """Whether an upsert does the same as an update or an insertion.
+def is_uniform_in_mysql(session: Session, name: Name) -> bool:
+    """Whether an upsert does the same as an update or an insertion: no other unique key, automatic id or trigger.
 
-    It does if the table has no other unique key, no automatic id and no trigger. The catalog shows triggers only to a
-    user with their privilege, and does not show partial revokes.
+    The transaction must have written the table, which keeps that from being altered. The catalog shows triggers only to
+    a user with their privilege. It lists a new privilege at once, but hides triggers by those that the session has
+    cached. USE renews those on its database. Nothing renews global ones, so they do not count.
     """
     schema = name[0] if len(name) > 1 else None
     try:
-        [(uniform,)] = session.query(_MYSQL_UNIFORM, [schema, name[-1]] * 5 + [schema])
+        [(database,)] = _query_mysql(session, "SELECT DATABASE()")
+        session.execute("USE " + quote(database, MYSQL))
+        return bool(session.query(_MYSQL_UNIFORM, [schema, name[-1]] * 5 + [schema])[0][0])
     except Exception:  # a server that only speaks MySQL's protocol may lack these views
         return False
-    return bool(uniform) and mysql_variable(session, "partial_revokes") != "ON"
 
 
 def _read_mysql(session: Session, name: Name) -> Catalog:
@@ -212,7 +214,7 @@ def _read_mysql(session: Session, name: Name) -> Catalog:
         _information(session, name, "index_name, column_name, sub_part IS NULL", "statistics", "AND non_unique = 0"))
     return Catalog(
         columns, [dict.fromkeys(parts, "=") for parts in indexes.values() if all(parts.values())],
-        nontransactional_engine(session, name), mariadb=bool(mariadb), uniform=_is_uniform_in_mysql(session, name),
+        nontransactional_engine(session, name), mariadb=bool(mariadb),
         dirty_reads=mysql_variable(session, "t%_isolation") == "READ-UNCOMMITTED")
 
 

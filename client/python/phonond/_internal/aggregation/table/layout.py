@@ -23,6 +23,7 @@ class Layout(NamedTuple):
     table: str  # its quoted name
     keys: List[Column]
     fields: List[Column]
+    name: Name
     catalog: Catalog
     read_at: float
 
@@ -98,7 +99,7 @@ class _Check:
                 raise self._error(f"has the column {column.quoted}, which is NOT NULL, but has no default and is no "
                                   "field. It needs a default in the database, such as Django's db_default or "
                                   "SQLAlchemy's server_default", self._set_default(column))
-        return Layout(self._table, keys, fields, self._catalog, now())
+        return Layout(self._table, keys, fields, self._name, self._catalog, now())
 
     def _error(self, problem: str, statement: str) -> ConfigError:
         if self._guessed:

@@ -7,6 +7,7 @@ and reads all of them back.
 import itertools
 import json
 from contextlib import suppress
+from functools import cached_property
 from operator import itemgetter
 from typing import Any, Dict, List, Sequence, Tuple
 
@@ -15,7 +16,7 @@ from ..drivers import MYSQL, POSTGRES, SQLITE
 from ..errors import TableError, UnfitError, is_duplicate, is_id_overflow
 from ..rows import Page
 from ..session import Session
-from . import batch, proof
+from . import batch, catalog, proof
 from .batch import Rows
 from .columns import Column, Type
 from .layout import Layout
@@ -46,7 +47,7 @@ class Merger:
         columns = [column.write_all(values) for column, values in zip(self._columns, [*self._split(keys), *fields])]
         rows = list(zip(*columns))
         complete = all(column.nullable or None not in values for column, values in zip(self._columns, columns))
-        sampled = complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and not proof.needs_each_row(self._layout)
+        sampled = complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and self._treats_rows_alike
         if sampled and self._dialect == POSTGRES:
             return self._write_unproved(rows)
         if self._dialect == POSTGRES and any(column.type is Type.FLOAT for column in self._columns):
@@ -64,6 +65,14 @@ class Merger:
                 raise PermanentError(f"the sum in {' or '.join(sums)} exceeds 64 bits: use a larger unit") from error
             raise
         self._proved += len(rows)
+
+    @cached_property
+    def _treats_rows_alike(self) -> bool:
+        if any(map(proof.is_unreliable, self._columns)):
+            return False
+        if self._dialect == MYSQL:
+            return catalog.is_uniform_in_mysql(self._session, self._layout.name)
+        return self._layout.catalog.uniform
 
     def _split(self, keys: Sequence[Any]) -> List[Sequence[Any]]:
         """Returns the values of each of the key's columns."""

@@ -36,12 +36,8 @@ def selected(column: Column, value: str) -> str:
     return column.selected(value)
 
 
-def needs_each_row(layout: Layout) -> bool:
-    """Whether some rows prove nothing about the others."""
-    return not layout.catalog.uniform or any(map(_is_unreliable, layout.keys + layout.fields))
-
-
-def _is_unreliable(column: Column) -> bool:
+def is_unreliable(column: Column) -> bool:
+    """Whether some values of a column prove nothing about the others."""
     if column.dialect == MYSQL:  # even in its strict mode, it changes some texts that it parses or converts
         return column.syntax is not None or column.charset not in ("", "utf8mb4")
     return column.syntax is Syntax.UNKNOWN
