@@ -335,8 +335,9 @@ func (t *txn) dropRows(row *recordRow) (errReply resp.Value) {
 		a.offered = 0 // it was that of this generation
 		t.putHead(a)
 	}
+	hadRows := t.deleteKeyed(r, rowsPart(row.generation))
 	t.pruneLedger(t.head(r), row.generation)
-	switch hadRows := t.deleteKeyed(r, rowsPart(row.generation)); {
+	switch {
 	case row.state == stateOpen:
 		t.openGeneration(t.head(r))
 	case row.state == stateDead:

@@ -233,7 +233,7 @@ func (t *txn) storeReply(q *bindingCheck) resp.Value {
 	b := q.next
 	b.Fence = t.fence(q.aggregator)
 	b.Fields = q.fields // recovered rows may have added some
-	b.Deferred = t.deferrals(q.resource, func(to uint64) bool { return to > q.claimed.generation })
+	b.Deferred = t.deferrals(q.aggregator, q.claimed.generation, func(to uint64) bool { return to > q.claimed.generation })
 	slices.SortFunc(b.Deferred, func(x, y aggregate.Deferral) int { return strings.Compare(deferralName(x), deferralName(y)) })
 	positions := url.Values{}
 	for name, s := range b.Sources {

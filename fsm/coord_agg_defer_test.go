@@ -49,7 +49,23 @@ func TestDeferredRowBringsBackNoOlderLastValue(t *testing.T) {
 	r.must(fmt.Sprint("REF.RETRY views ", r.must("REF.RECORDS STATE open").Elems[0].Field("generation").Int))
 	r.add("", "open 2 bob")
 	r.must("AGG.DEFER views "+token+" why open queued", "AGG.DONE views "+token)
+
+	// The copies from which lost rows are recovered keep a value until the newer one is safe too.
+	wantCopies := func(want ...string) {
+		t.Helper()
+		v := &view{untracked: r.m}
+		a := v.head("views")
+		var got []string
+		for _, d := range v.deferrals(a, 0, func(uint64) bool { return true }) {
+			got = append(got, d.Key+" "+strings.Join(a.fields.Values(d.Row), " "))
+		}
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Errorf("the ledger has %q, want %q", got, want)
+		}
+	}
+	wantCopies("open 1 ann", "queued 1 ann")
 	r.wantStored("queued 2 bob")
+	wantCopies("open 1 ann", "queued 1 \x00")
 	r.wantStored("open 3 bob", "queued 1 \x00")
 }
 

@@ -14,7 +14,8 @@ import (
 
 // The guard's positions cover the events of deferred rows, so no source brings those back after the cluster has lost
 // them. The guard's binding therefore has a copy of each. The ledger lists them as they were deferred, until the
-// generation that they have moved to is stored.
+// generation that they have moved to is stored. A value with the operator last leaves the copy only once a newer one is
+// stored, because that may be lost until then.
 //
 // The ledger is a hash from the [deferralName] of each to the list (to, row). Its field "" holds the size of those that
 // the next binding has.
@@ -36,10 +37,13 @@ func decodeDeferral(name, value string) aggregate.Deferral {
 // deferralSize is about what a row adds to a binding, with its two generations.
 func deferralSize(d aggregate.Deferral) int { return len(d.Key) + len(d.Row) + 40 }
 
-// deferrals returns the ledger's rows that have moved to one of the selected generations.
-func (v *view) deferrals(r resource, selected func(to uint64) bool) (list []aggregate.Deferral) {
-	for name, value := range v.hash(r.part(ledgerPart)).Each {
+// deferrals returns the ledger's rows that have moved to one of the selected generations, without the values that the
+// given one supersedes when it is stored.
+func (v *view) deferrals(a *aggregator, stored uint64, selected func(to uint64) bool) (list []aggregate.Deferral) {
+	newer := []completion{{generation: stored}}
+	for name, value := range v.hash(a.part(ledgerPart)).Each {
 		if d := decodeDeferral(name, value); name != "" && selected(d.To) {
+			d.Row = aggregate.Join(v.withoutSuperseded(a, newer, []byte(d.Key), d.Row)...)
 			list = append(list, d)
 		}
 	}
@@ -60,12 +64,13 @@ func (t *txn) recordDeferrals(r resource, list []aggregate.Deferral) (size int) 
 	return size
 }
 
-// pruneLedger follows the removal of a generation, and removes the rows that had moved to it.
+// pruneLedger removes the rows that had moved to a generation that is being removed. The rows that this still has count
+// as stored.
 func (t *txn) pruneLedger(a *aggregator, removed uint64) {
 	if t.legacyUnbound() || !t.hasPart(a.resource, ledgerPart) {
 		return
 	}
-	left := t.deferrals(a.resource, func(to uint64) bool { return to != removed })
+	left := t.deferrals(a, removed, func(to uint64) bool { return to != removed })
 	t.delete(a.part(ledgerPart))
 	if len(left) == 0 {
 		return
@@ -138,7 +143,7 @@ func (t *txn) moveToOpen(a *aggregator, list []aggregate.Deferral, newer []compl
 	values := make([][]string, len(list))
 	for i, d := range list {
 		values[i] = t.withoutSuperseded(a, newer, []byte(d.Key), d.Row)
-		list[i].To, list[i].Row = a.generation, aggregate.Join(values[i]...)
+		list[i].To = a.generation
 	}
 	rows := func(yield func([]byte, []string) bool) {
 		for i, d := range list {

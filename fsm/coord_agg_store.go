@@ -380,8 +380,8 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	if !t.legacyNoGuardRecord() {
 		t.noteStored(a, c)
 	}
-	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.pruneLedger(a, c.generation)
+	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
 	t.requeueDeferred(a, c.job)
