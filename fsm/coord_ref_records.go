@@ -87,13 +87,25 @@ func (v *view) findRecord(r resource, generation uint64) recordRow {
 		return recordRow{completion: c, resource: r, state: stateDead}
 	}
 	var found recordRow
-	v.eachRecord(r, func(state string) bool { return state != stateDead }, func(row recordRow) bool {
-		if row.generation == generation {
-			found = row
+	older := false
+	v.eachGeneration(h, func(n uint64, prefix string) bool {
+		older = older || n < generation
+		if n == generation {
+			found = recordRow{completion: v.readCompletion(h, n, prefix), resource: r, state: stateQueued}
 		}
-		return found.state == ""
+		return true
 	})
-	return found
+	switch {
+	case found.state != "" && older:
+		return found
+	case found.state != "":
+		oldest, _ := v.oldestCompletion(r)
+		return v.headRow(r, oldest)
+	}
+	if open, ok := v.openRow(r); ok && open.generation == generation {
+		return open
+	}
+	return recordRow{}
 }
 
 // eachRecord calls f for the records of a resource whose states are wanted, until f returns false: the completions
