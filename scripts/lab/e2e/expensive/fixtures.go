@@ -76,7 +76,7 @@ func (s *store) each(n int, command func(i string) []string) resp.Value {
 	}
 	replies, err := s.pipe(commands)
 	if i := slices.IndexFunc(replies, resp.Value.IsError); i >= 0 {
-		err = fmt.Errorf("%.80q: %s", commands[i], replies[i].Str)
+		err = fmt.Errorf("%.80q: %s", strings.Join(commands[i], " "), replies[i].Str)
 	}
 	if s.err = err; err != nil {
 		return resp.Value{}
@@ -90,10 +90,14 @@ func (s *store) do(args ...string) resp.Value {
 
 // fill runs a command with the arguments item(1) to item(size).
 func (s *store) fill(item func(i string) []string, command ...string) {
-	for i := range s.size {
-		command = append(command, item(strconv.Itoa(i+1))...)
+	const perCall = 20_000 // AGG.ADD has a limit
+	for from := 0; from < s.size; from += perCall {
+		args := slices.Clone(command)
+		for i := from; i < min(from+perCall, s.size); i++ {
+			args = append(args, item(strconv.Itoa(i+1))...)
+		}
+		s.do(args...)
 	}
-	s.do(command...)
 }
 
 // remember sets a variable to an element of a reply.
@@ -116,6 +120,9 @@ func (s *store) deleteKeys(pattern string) {
 		s.do(del...)
 	}
 }
+
+// holders returns the number of holders of a lock, which leaves room below their limit.
+func (s *store) holders() int { return min(s.size/10, 5000) }
 
 // wide returns a large value.
 func (s *store) wide() string { return strings.Repeat("x", s.width) }
@@ -159,23 +166,23 @@ const hour = "3600000"
 // structures builds the fixtures that COPY cannot restore. Their keys contain their names.
 var structures = map[string]func(s *store, key string){
 	"lock": func(s *store, key string) {
-		grant := s.each(s.size/10, func(i string) []string { return []string{"LOCK.ACQUIRE", key, i, hour, "SHARED"} })
+		grant := s.each(s.holders(), func(i string) []string { return []string{"LOCK.ACQUIRE", key, i, hour, "SHARED"} })
 		s.remember("@lock-token", grant, 0)
 	},
 	"semaphore": func(s *store, key string) {
 		acquire := func(i string) []string { return []string{"SEM.ACQUIRE", key, i, hour, "LIMIT", "1000000"} }
-		s.remember("@semaphore-token", s.each(s.size/10, acquire), 0)
+		s.remember("@semaphore-token", s.each(s.holders(), acquire), 0)
 	},
 	"@session": func(s *store, key string) {
 		s.vars[key] = s.newSession()
-		s.each(s.size/10, func(i string) []string {
+		s.each(s.holders(), func(i string) []string {
 			return []string{"LOCK.ACQUIRE", key + i, "1", hour, "SESSION", s.vars[key]}
 		})
 	},
 	"resource": func(s *store, key string) {
 		session := s.newSession()
 		s.vars["@process"] = session // a process that has merged cannot acquire again
-		s.each(s.size/10, func(i string) []string { return []string{"REF.ACQUIRE", key, session + i, "SESSION", session} })
+		s.each(s.holders(), func(i string) []string { return []string{"REF.ACQUIRE", key, session + i, "SESSION", session} })
 		s.remember("@generation", s.do("REF.ACQUIRE", key, session, "SESSION", session), 1)
 		s.do("SET", key, s.wide())
 	},
@@ -212,7 +219,7 @@ func (s *store) newSession() (id string) {
 func (s *store) build() error {
 	s.buildValues()
 	s.rebuild(slices.Sorted(maps.Keys(structures)))
-	s.each(s.size/10, func(i string) []string { return s.openSession("idle" + i) })
+	s.each(s.holders(), func(i string) []string { return s.openSession("idle" + i) })
 	return s.err
 }
 

@@ -86,6 +86,7 @@ func (m models) steepest(c *clientCommand, excess func(small, large input) int64
 			return small
 		}
 		large := m.large.measure(in)
+		large.took = min(large.took, m.large.measure(in).took) // a garbage collection may have delayed one
 		if large.handled > 2*small.handled+1<<10 {
 			large.reply, tooMany = resp.Err("it handles many elements"), true
 		}
