@@ -17,9 +17,9 @@ const sampleRows = 1000
 // others, and reads all of them back.
 type Merger struct {
 	*Layout
-	tx      Database
-	proved  int
-	upserts *bool // the result of [Layout.isUniformInMySQL], once it is needed
+	tx        Database
+	proved    int
+	isUniform bool // [Layout.isUniformInMySQL] has held in this transaction
 }
 
 // Merger returns one for a transaction whose connection has the settings of [Layout.Session].
@@ -48,7 +48,7 @@ func (m *Merger) Merge(ctx context.Context, cells [][]string) (err error) {
 		}
 		rows[i] = parameters[i*len(m.columns):]
 	}
-	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow(ctx) && !slices.ContainsFunc(rows, m.lacksRequired) {
+	if min(m.proved, len(rows)) >= sampleRows && !m.needsEachRow() && !slices.ContainsFunc(rows, m.lacksRequired) {
 		if m.dialect == Postgres {
 			return m.writeUnproved(ctx, rows)
 		}
@@ -93,24 +93,35 @@ func (m *Merger) writeUnproved(ctx context.Context, rows []row) error {
 	return err
 }
 
-// tryUpsert is writeUnproved for MySQL, which checks each row as a new one even if it then updates another. So a failure
-// may be harmless, as for a negative number that is added to an unsigned column. tryUpsert then undoes its writes, and
-// returns false.
+// tryUpsert is writeUnproved for MySQL. A failure may be harmless: MySQL checks each row as a new one even if it then
+// updates another, and a server that only speaks its protocol may lack parts of the catalog. tryUpsert then undoes its
+// writes, and returns false.
 func (m *Merger) tryUpsert(ctx context.Context, rows []row) (done bool, _ error) {
 	if _, err := m.tx.ExecContext(ctx, "SAVEPOINT phonond_upsert"); err != nil {
 		return false, err
 	}
-	for len(rows) > 0 {
-		some := rows[:m.fitting(rows, upsertParameters)]
-		rows = rows[len(some):]
-		if _, err := m.tx.ExecContext(ctx, m.insertValues(m.columns, some)+m.onDuplicate(), slices.Concat(some...)...); err != nil {
-			if _, undoErr := m.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT phonond_upsert"); undoErr != nil {
-				return false, err // the transaction has ended
-			}
-			return false, nil
+	done, err := m.upsert(ctx, rows)
+	if err == nil {
+		return done, nil
+	}
+	if _, undoErr := m.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT phonond_upsert"); undoErr != nil {
+		return false, err // the transaction has ended
+	}
+	return false, nil
+}
+
+func (m *Merger) upsert(ctx context.Context, rows []row) (done bool, err error) {
+	if !m.isUniform {
+		if m.isUniform, err = m.isUniformInMySQL(ctx, m.tx); !m.isUniform {
+			return false, err
 		}
 	}
-	return true, nil
+	for len(rows) > 0 && err == nil {
+		some := rows[:m.fitting(rows, upsertParameters)]
+		rows = rows[len(some):]
+		_, err = m.tx.ExecContext(ctx, m.insertValues(m.columns, some)+m.onDuplicate(), slices.Concat(some...)...)
+	}
+	return err == nil, err
 }
 
 // onDuplicate returns the ending that makes an INSERT of MySQL merge the rows that exist.

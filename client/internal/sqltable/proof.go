@@ -19,19 +19,15 @@ type DifferenceError string
 
 func (e DifferenceError) Error() string { return string(e) }
 
-// needsEachRow reports whether some rows prove nothing about the others.
-func (m *Merger) needsEachRow(ctx context.Context) bool {
-	if m.dialect != MySQL {
-		return !m.uniform || slices.ContainsFunc(m.columns, func(c *column) bool { return c.syntax == unknownSyntax })
+// needsEachRow reports whether some rows prove nothing about the others. In MySQL, [Merger.upsert] checks further.
+func (l *Layout) needsEachRow() bool {
+	if l.dialect != MySQL {
+		return !l.uniform || slices.ContainsFunc(l.columns, func(c *column) bool { return c.syntax == unknownSyntax })
 	}
 	// Even in its strict mode, MySQL changes some texts that it parses or converts.
-	if slices.ContainsFunc(m.columns, func(c *column) bool { return c.syntax != noSyntax || c.charset != "" && c.charset != "utf8mb4" }) {
-		return true
-	}
-	if m.upserts == nil {
-		m.upserts = new(m.isUniformInMySQL(ctx, m.tx))
-	}
-	return !*m.upserts
+	return slices.ContainsFunc(l.columns, func(c *column) bool {
+		return c.syntax != noSyntax || c.charset != "" && c.charset != "utf8mb4"
+	})
 }
 
 // find returns the table's row for each of the given ones. Its key is nil if there is none. With lock, find locks the

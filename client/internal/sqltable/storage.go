@@ -88,21 +88,22 @@ func (l *Layout) checkMySQL(ctx context.Context, c catalog) error {
 }
 
 // isUniformInMySQL runs [mysqlUniform] in a transaction that has written the table, and so keeps it from being
-// altered. It returns false after an error, as from a server that only speaks MySQL's protocol.
+// altered.
 //
 // The catalog lists a new privilege at once, but hides triggers by the privileges that the session has cached. USE
 // renews those on its database. Nothing renews global ones, so they do not count.
-func (l *Layout) isUniformInMySQL(ctx context.Context, tx Database) bool {
+func (l *Layout) isUniformInMySQL(ctx context.Context, tx Database) (bool, error) {
 	var database string
-	var uniform sql.NullBool
-	if tx.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database) != nil {
-		return false
+	if err := tx.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database); err != nil {
+		return false, err
 	}
 	if _, err := tx.ExecContext(ctx, "USE "+MySQL.quote(database)); err != nil {
-		return false
+		return false, err
 	}
+	var uniform sql.NullBool
 	name := catalog{dialect: MySQL, table: l.table}.arguments()
-	return tx.QueryRowContext(ctx, mysqlUniform, append(slices.Repeat(name, 5), name[0])...).Scan(&uniform) == nil && uniform.Bool
+	err := tx.QueryRowContext(ctx, mysqlUniform, append(slices.Repeat(name, 5), name[0])...).Scan(&uniform)
+	return err == nil && uniform.Bool, err
 }
 
 // CheckEngine returns an [UnfitError] if a table of MySQL exists, and cannot roll back.

@@ -176,12 +176,9 @@ def is_uniform_in_mysql(session: Session, name: Name) -> bool:
     cached. USE renews those on its database. Nothing renews global ones, so they do not count.
     """
     schema = name[0] if len(name) > 1 else None
-    try:
-        [(database,)] = _query_mysql(session, "SELECT DATABASE()")
-        session.execute("USE " + quote(database, MYSQL))
-        return bool(session.query(_MYSQL_UNIFORM, [schema, name[-1]] * 5 + [schema])[0][0])
-    except Exception:  # a server that only speaks MySQL's protocol may lack these views
-        return False
+    [(database,)] = _query_mysql(session, "SELECT DATABASE()")
+    session.execute("USE " + quote(database, MYSQL))
+    return bool(session.query(_MYSQL_UNIFORM, [schema, name[-1]] * 5 + [schema])[0][0])
 
 
 def _read_mysql(session: Session, name: Name) -> Catalog:

@@ -7,7 +7,6 @@ and reads all of them back.
 import itertools
 import json
 from contextlib import suppress
-from functools import cached_property
 from operator import itemgetter
 from typing import Any, Dict, List, Sequence, Tuple
 
@@ -40,6 +39,7 @@ class Merger:
         self._foreseen += map(proof.foreseen, layout.fields, self._merged)
         self._stored = [proof.read_back(column, batch.value_of(column, i)) for i, column in enumerate(self._columns)]
         self._proved = 0
+        self._is_uniform = False  # whether is_uniform_in_mysql has held in this transaction
 
     def write(self, page: Page) -> None:
         """It fails with a duplicate if two new keys are one to the table, or another writer has just inserted one."""
@@ -47,14 +47,15 @@ class Merger:
         columns = [column.write_all(values) for column, values in zip(self._columns, [*self._split(keys), *fields])]
         rows = list(zip(*columns))
         complete = all(column.nullable or None not in values for column, values in zip(self._columns, columns))
-        sampled = complete and min(self._proved, len(rows)) >= SAMPLE_ROWS and self._treats_rows_alike
-        if sampled and self._dialect == POSTGRES:
+        reliable = complete and not any(map(proof.is_unreliable, self._columns))
+        sampled = reliable and min(self._proved, len(rows)) >= SAMPLE_ROWS
+        if sampled and self._layout.catalog.uniform:
             return self._write_unproved(rows)
         if self._dialect == POSTGRES and any(column.type is Type.FLOAT for column in self._columns):
             self._session.execute("SET LOCAL extra_float_digits = 3")  # a session may be set to round what it reads
         try:
             with mysql_settings(self._session, self._layout, writes=True):
-                if sampled and self._try_upsert(rows):
+                if sampled and self._dialect == MYSQL and self._try_upsert(rows):
                     return
                 for some in batch.batches(self._dialect, rows):
                     while some:
@@ -65,14 +66,6 @@ class Merger:
                 raise PermanentError(f"the sum in {' or '.join(sums)} exceeds 64 bits: use a larger unit") from error
             raise
         self._proved += len(rows)
-
-    @cached_property
-    def _treats_rows_alike(self) -> bool:
-        if any(map(proof.is_unreliable, self._columns)):
-            return False
-        if self._dialect == MYSQL:
-            return catalog.is_uniform_in_mysql(self._session, self._layout.name)
-        return self._layout.catalog.uniform
 
     def _split(self, keys: Sequence[Any]) -> List[Sequence[Any]]:
         """Returns the values of each of the key's columns."""
@@ -94,10 +87,10 @@ class Merger:
             parameters)
 
     def _try_upsert(self, rows: Rows) -> bool:
-        """Like _write_unproved, for MySQL, which checks each row as a new one even if it then updates another.
+        """Like _write_unproved, for MySQL.
 
-        So a failure may be harmless, as for a negative number that is added to an unsigned column. This then undoes its
-        writes, and returns False.
+        A failure may be harmless: MySQL checks each row as a new one even if it then updates another, and a server that
+        only speaks its protocol may lack parts of the catalog. This then undoes its writes, and returns False.
         """
         alias, added = ("", "VALUES({})") if self._layout.catalog.mariadb else (" AS phonond_new", "phonond_new.{}")
         table = self._layout.table
@@ -106,6 +99,9 @@ class Merger:
         changes += [f"{key.quoted} = {table}.{key.quoted}" for key in self._layout.keys if key.moves]
         self._session.execute("SAVEPOINT phonond_upsert")
         try:
+            self._is_uniform = self._is_uniform or catalog.is_uniform_in_mysql(self._session, self._layout.name)
+            if not self._is_uniform:
+                return False
             for some in batch.batches(self._dialect, rows):
                 self._insert_into(self._columns, some, f"{alias} ON DUPLICATE KEY UPDATE {', '.join(changes)}")
         except Exception:
