@@ -10,6 +10,7 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -123,6 +124,9 @@ var journalCommands = cmddef.Group("lock",
 	read("foremost", -3, 0, topLocksCmd, "HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]]",
 		"Lists the locks that are held longest, or are waited for longest or by most clients.").
 		Flags(command.Internal|command.NeedsEveryKey),
+	read("foremost.among", -4, 0, topLocksAmongCmd, "numpatterns [pattern ...] HELD|WAITED|WANTED count [option ...]",
+		"Like FOREMOST, but ranks only the locks whose keys match one of the patterns.").
+		Flags(command.Internal|command.NeedsEveryKey).CallLevel(func([][]byte) int { return feature.OwnLocks }),
 	read("lock.counts", 1, 0, lockCountsCmd, "",
 		"Counts the sessions, and the keys, locks and references of each database.").
 		Flags(command.Internal),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"phonond/fsm/internal/cmdarg"
+	"phonond/redisproto/glob"
 	"phonond/redisproto/resp"
 )
 
@@ -41,8 +42,9 @@ func (f clientFilter) matchesWaiter(w QueuedCall) bool {
 type topQuery struct {
 	count   int
 	client  clientFilter
-	key     []byte // if not nil, only this lock
-	clients int    // the most holders, and the most waiters, to describe per lock
+	key     []byte                // if not nil, only this lock
+	clients int                   // the most holders, and the most waiters, to describe per lock
+	among   func(key string) bool // selects the locks to rank
 }
 
 // parseTopQuery parses FOREMOST HELD|WAITED|WANTED count [client [clients [EXACT|PART [key]]]].
@@ -68,10 +70,34 @@ func parseTopQuery(args [][]byte) (q topQuery, ok bool) {
 // longest wait (WAITED) or number of waiters (WANTED). Each lock includes its rank, so that results from
 // several groups can be merged.
 func topLocksCmd(v *view, args [][]byte) resp.Value {
+	return v.topLocks(args, func(string) bool { return true })
+}
+
+// topLocksAmongCmd implements the internal command FOREMOST.AMONG.
+//
+//	FOREMOST.AMONG numpatterns [pattern ...] HELD|WAITED|WANTED count [option ...]
+func topLocksAmongCmd(v *view, args [][]byte) resp.Value {
+	n, ok := cmdarg.ParseCount(args[1])
+	if !ok || n > int64(len(args)-4) {
+		return resp.ErrSyntax
+	}
+	var patterns glob.List
+	for _, pattern := range args[2 : 2+n] {
+		patterns = append(patterns, glob.Compile(string(pattern)))
+	}
+	return v.topLocks(args[1+n:], func(key string) bool {
+		v.examine(key)
+		return patterns.Match(key)
+	})
+}
+
+// topLocks ranks the locks that among selects. args are those of FOREMOST, except that the first is ignored.
+func (v *view) topLocks(args [][]byte, among func(key string) bool) resp.Value {
 	q, ok := parseTopQuery(args)
 	if !ok {
 		return resp.ErrNotInteger
 	}
+	q.among = among
 	v = v.current()
 	var top []ranked
 	switch {
@@ -123,7 +149,7 @@ func (v *view) longestHeld(q topQuery) (top []ranked) {
 			break
 		}
 		waits := awaited[r.name]
-		if !waits && !mayMatch(r.clients) {
+		if !waits && !mayMatch(r.clients) || !q.among(r.name) {
 			continue
 		}
 		if e := v.find([]byte(r.name)); e != nil && (q.client.Text == "" || waits || v.heldBy(e, q.client)) {
@@ -155,7 +181,7 @@ func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 		e := v.findIn(k.DB, []byte(k.Key))
 		// Skip keys that are not locks, but keep missing ones: a free lock has a queue if its first waiter is a
 		// LOCK.MULTI that still needs another key.
-		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 {
+		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 || !q.among(k.Key) {
 			continue
 		}
 		queue := v.machine().cfg.Queue(k.DB, k.Key)

@@ -107,9 +107,11 @@ func (t *table) alwaysAllows(u *acl.User, e *entry, args [][]byte) bool {
 // commands derive from a resource name, because permission for that name covers them.
 func keysToCheck(spec *command.Spec, args [][]byte) []acl.Key {
 	switch {
+	case showsNames(spec):
+		return nil
 	case spec.Has(command.NeedsEveryKey):
 		return []acl.Key{{Access: accessTo(spec), Prefix: true}}
-	case showsNames(spec) || len(args) == 0:
+	case len(args) == 0:
 		return nil
 	case spec.Name == "sort" && hasAmbiguousStore(args):
 		return []acl.Key{{Access: acl.Read | acl.Write, Prefix: true}}
@@ -165,9 +167,6 @@ func namedKeys(spec *command.Spec, args [][]byte) []acl.Key {
 	return keys
 }
 
-// showsNames reports whether a command lists key names. Its reply is filtered instead of being denied.
-func showsNames(spec *command.Spec) bool { return spec.Name == "keys" || spec.Name == "scan" }
-
 func accessTo(spec *command.Spec) acl.Access {
 	first, _ := access(spec)
 	return parseAccess(first)
@@ -211,7 +210,7 @@ func (s *Server) MayRun(user, name string) bool {
 
 // checkInScript is like [table.check] for a command called by a script, whose reply is not filtered.
 func (t *table) checkInScript(u *acl.User, e *entry, args [][]byte) (why acl.Reason, object string) {
-	if showsNames(e.spec) && !u.MayUse(acl.Key{Access: acl.Read, Prefix: true}) {
+	if showsNames(e.spec) && !mayReadAll(u) {
 		return acl.DeniedKey, "*"
 	}
 	return t.check(u, e, args)
@@ -256,34 +255,6 @@ func (s *Server) CheckScriptCall(user string, args [][]byte) (errReply resp.Valu
 		return resp.Err("ERR The user executing the script can't publish to the channel mentioned in the command")
 	}
 	return resp.Err("ERR The user executing the script can't run this command or subcommand")
-}
-
-// filterReply removes the names and values of keys that the client's user may not read.
-func (c *Client) filterReply(spec *command.Spec, args [][]byte, reply resp.Value) resp.Value {
-	if spec.Name == "ref.records" { // its rows tell no more than REF.INSPECT, which needs no permission for GET
-		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.account.mayRead)
-	}
-	if spec.ShowsOwners {
-		return c.srv.cfg.FilterLocks(spec.Name, args, reply, c.mayGet)
-	}
-	u := c.account.perms.Load()
-	if u == nil || u.Unlimited() || !showsNames(spec) {
-		return reply
-	}
-	hide := func(names resp.Value) resp.Value {
-		names.Elems = slices.DeleteFunc(slices.Clone(names.Elems), func(v resp.Value) bool {
-			return !u.MayUse(acl.Key{Name: v.Str, Access: acl.Read})
-		})
-		return names
-	}
-	switch {
-	case reply.Kind != resp.Array:
-		return reply
-	case spec.Name == "scan":
-		// The reply is [cursor, keys].
-		return resp.List(reply.Elems[0], hide(reply.Elems[1]))
-	}
-	return hide(reply)
 }
 
 // mayGet reports whether the client may read a string with GET.

@@ -85,7 +85,13 @@ func aclLog(c *Client, args [][]byte) resp.Value {
 		count = max(n, 0)
 	}
 	var list []resp.Value
-	for _, n := range d.latest[:min(int(min(count, 1<<30)), len(d.latest))] {
+	for _, n := range d.latest {
+		if int64(len(list)) == count {
+			break
+		}
+		if !maySeeDenial(c.account.perms.Load(), n) {
+			continue
+		}
 		list = append(list, resp.Pairs(
 			resp.Str("count"), resp.Int(n.count),
 			resp.Str("reason"), resp.Str(n.reason),
@@ -93,7 +99,7 @@ func aclLog(c *Client, args [][]byte) resp.Value {
 			resp.Str("object"), resp.Str(n.object),
 			resp.Str("username"), resp.Str(n.user),
 			resp.Str("age-seconds"), resp.Str(fmt.Sprintf("%.3f", time.Since(n.last).Seconds())),
-			resp.Str("client-info"), resp.Str(n.client),
+			resp.Str("client-info"), resp.Str(c.hideClientNames(n.client)),
 		))
 	}
 	return resp.List(list...)

@@ -3,6 +3,7 @@ package redisproto
 import (
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"phonond/redisproto/command"
 	"phonond/redisproto/resp"
@@ -14,6 +15,7 @@ type AuditEntry struct {
 	Client  string // remote address
 	Name    string // the command name, as in command.Spec
 	Command string // the call with secrets hidden; see [command.Spec.AuditText]
+	Key     string // the only key that the call names, unless it is too long or not UTF-8
 	DB      int
 	Within  string // where the command ran: "multi", "script", or "" for neither
 	// Outcome is [AuditOK], [AuditDenied], "reply 0", or "error" followed by the error prefix. The rest of the
@@ -118,9 +120,21 @@ func (s *Server) audit(spec *command.Spec, args [][]byte, e AuditEntry, outcome 
 	if s.cfg.Audit != nil && spec.Audits(args, outcome == AuditDenied) {
 		e.Name = spec.Name
 		e.Command = spec.AuditText(args)
+		e.Key = soleKey(spec, args)
 		e.Outcome = outcome
 		s.cfg.Audit(e)
 	}
+}
+
+// maxAuditKey is the maximum length of [AuditEntry.Key], in bytes.
+const maxAuditKey = 1024
+
+func soleKey(spec *command.Spec, args [][]byte) string {
+	keys := keysToCheck(spec, args)
+	if len(keys) != 1 || keys[0].Prefix || len(keys[0].Name) > maxAuditKey || !utf8.ValidString(keys[0].Name) {
+		return ""
+	}
+	return keys[0].Name
 }
 
 func outcomeOf(reply resp.Value) string {

@@ -54,10 +54,10 @@ func clientList(c *Client, args [][]byte) resp.Value {
 	}
 	switch cluster := c.srv.cfg.Mode == "cluster"; {
 	case f.named() && len(c.srv.clients.matching(&f)) == len(f.ids):
-		return verbatim(c.srv.list(&f))
+		return verbatim(c.hideClientNames(c.srv.list(&f)))
 	case f.named(), !cluster:
 	case f.kind != "pubsub": // as in Redis Cluster, a node lists its own clients
-		return verbatim(c.srv.list(&f))
+		return verbatim(c.hideClientNames(c.srv.list(&f)))
 	case !c.reportedTopics()(Topic{}): // programs match this list with PUBSUB NUMSUB
 		return verbatim("")
 	}
@@ -77,7 +77,7 @@ func (c *Client) listEverywhere(args [][]byte) resp.Value {
 		}
 		text.WriteString(answer.Str)
 	}
-	return verbatim(text.String())
+	return verbatim(c.hideClientNames(text.String()))
 }
 
 // parseList parses the whole command: CLIENT LIST [TYPE type | ID id [id ...]].

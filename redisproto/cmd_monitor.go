@@ -16,7 +16,7 @@ import (
 // MONITOR
 //
 // Until RESET, the client sees all commands that the clients of this node execute, except those
-// with the flag Admin.
+// with the flag Admin, and those of other users whose arguments it may not see.
 func monitor(c *Client, _ [][]byte) resp.Value {
 	if c.tx.executing {
 		return resp.Err("ERR MONITOR isn't allowed for DENY BLOCKING client")
@@ -32,26 +32,26 @@ func monitor(c *Client, _ [][]byte) resp.Value {
 func (c *Client) setMonitoring(on bool) {
 	if c.box.monitoring.Swap(on) != on {
 		c.listen()
-		c.srv.monitors.set(&c.box, on)
+		c.srv.monitors.set(c, on)
 	}
 }
 
-// monitors holds the mailboxes of the clients in MONITOR mode.
+// monitors holds the clients in MONITOR mode.
 type monitors struct {
-	any   atomic.Bool // boxes is not empty; readable without mu
-	mu    sync.RWMutex
-	boxes []*mailbox
+	any     atomic.Bool // clients is not empty; readable without mu
+	mu      sync.RWMutex
+	clients []*Client
 }
 
-func (m *monitors) set(box *mailbox, on bool) {
+func (m *monitors) set(c *Client, on bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if on {
-		m.boxes = append(m.boxes, box)
+		m.clients = append(m.clients, c)
 	} else {
-		m.boxes = slices.DeleteFunc(m.boxes, func(b *mailbox) bool { return b == box })
+		m.clients = slices.DeleteFunc(m.clients, func(other *Client) bool { return other == c })
 	}
-	m.any.Store(len(m.boxes) > 0)
+	m.any.Store(len(m.clients) > 0)
 }
 
 // feedMonitors sends a command to the MONITOR clients. It is nearly free if there are none.
@@ -69,9 +69,12 @@ func (c *Client) feedMonitors(spec *command.Spec, db int, args [][]byte) {
 	m := &c.srv.monitors
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	for _, box := range m.boxes {
-		if box != &c.box || spec.Name != "quit" { // a monitor does not see its own QUIT
-			box.send(frame{resp2: line, resp3: line})
+	for _, to := range m.clients {
+		if to == c && spec.Name == "quit" { // a monitor does not see its own QUIT
+			continue
+		}
+		if u := to.account.perms.Load(); u != nil && (u.Name == c.User() || c.srv.table.maySeeCall(u, spec, args)) {
+			to.box.send(frame{resp2: line, resp3: line})
 		}
 	}
 }

@@ -43,14 +43,15 @@ func TestConfigGetRedactsPassword(t *testing.T) {
 		"change passwords with ACL SETUSER, or set the initial one in resp.password\r\n")
 }
 
-func TestErrorStatsEscapeInfoSeparators(t *testing.T) {
+func TestErrorStatsNameOnlyErrorCodes(t *testing.T) {
 	srv, err := New(DefaultConfig(), newMemBackend())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer srv.Close()
 	srv.meter.Reject(nil, "my:own#error happened")
-	if list := srv.InfoErrorStats(); len(list) != 1 || list[0].Name != "errorstat_my_own_error" {
-		t.Errorf("errorstats = %v, want only errorstat_my_own_error", list)
+	srv.meter.Reject(nil, "MY_ERROR happened")
+	if list := srv.InfoErrorStats(); len(list) != 2 || list[0].Name != "errorstat_ERR" || list[1].Name != "errorstat_MY_ERROR" {
+		t.Errorf("errorstats = %v, want errorstat_ERR and errorstat_MY_ERROR", list)
 	}
 }

@@ -2,6 +2,7 @@ package redisproto
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,11 +36,14 @@ type slowEntry struct {
 	took       time.Duration
 	text       []byte // the abridged arguments, one after the other
 	ends       []int  // where each of them ends in text
+	spec       *command.Spec
+	abridged   bool // text lacks a part of the call
+	user       string
 	addr, name string
 }
 
 // note adds a command to the slow log if it was slow.
-func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, addr, name string) {
+func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, c *Client) {
 	if slow := l.threshold.Load(); slow < 0 || took.Microseconds() < slow || spec.Has(command.NoSlowlog) {
 		return
 	}
@@ -53,7 +57,7 @@ func (l *slowlog) note(spec *command.Spec, args [][]byte, took time.Duration, ad
 		e = new(slowEntry)
 	}
 	e.id, e.at, e.took = l.nextID, time.Now(), took
-	e.addr, e.name = addr, name
+	e.user, e.addr, e.name = c.User(), c.addr, c.attrs.name
 	e.setArgs(spec, args)
 	l.nextID++
 
@@ -72,11 +76,13 @@ func (e *slowEntry) setArgs(spec *command.Spec, args [][]byte) {
 		n = slowlogArgs - 1 // leave room for the note
 	}
 	e.text, e.ends = e.text[:0], e.ends[:0]
+	e.spec, e.abridged = spec, n < len(args)
 	for i := range n {
 		a := shownArg(spec, args, i)
 		e.text = append(e.text, a[:min(len(a), slowlogBytes)]...)
 		if more := len(a) - slowlogBytes; more > 0 {
 			e.text = fmt.Appendf(e.text, "... (%d more bytes)", more)
+			e.abridged = true
 		}
 		e.ends = append(e.ends, len(e.text))
 	}
@@ -86,14 +92,23 @@ func (e *slowEntry) setArgs(spec *command.Spec, args [][]byte) {
 	}
 }
 
-// args returns copies of the abridged arguments.
-func (e *slowEntry) args() (list []string) {
+// shownTo returns the abridged arguments and the connection's name, as far as a client may see them.
+func (e *slowEntry) shownTo(c *Client) (args []resp.Value, name string) {
+	var parts [][]byte
 	start := 0
 	for _, end := range e.ends {
-		list = append(list, string(e.text[start:end]))
+		parts = append(parts, e.text[start:end])
+		args = append(args, resp.Str(string(e.text[start:end])))
 		start = end
 	}
-	return list
+	u, t := c.account.perms.Load(), c.srv.table
+	if u.Name == e.user || c.MayReadAll() {
+		name = e.name
+	}
+	if u.Name == e.user || t.maySeeAnyCall(u, e.spec) || !e.abridged && t.maySeeCall(u, e.spec, parts) {
+		return args, name
+	}
+	return append(args[:1+strings.Count(e.spec.Name, "|")], resp.Str(HiddenArgs)), name
 }
 
 // SLOWLOG GET [count]
@@ -118,8 +133,9 @@ func slowlogGet(c *Client, args [][]byte) resp.Value {
 	var list []resp.Value
 	for i := range int(count) {
 		e := l.entries[len(l.entries)-1-i]
+		shown, name := e.shownTo(c)
 		list = append(list, resp.List(resp.Int64(e.id), resp.Int64(e.at.Unix()), resp.Int64(e.took.Microseconds()),
-			resp.Strs(e.args()...), resp.Str(e.addr), resp.Str(e.name)))
+			resp.List(shown...), resp.Str(e.addr), resp.Str(name)))
 	}
 	return resp.List(list...)
 }

@@ -196,8 +196,7 @@ func (c *Client) infoLine(now time.Time) string {
 	if spec := c.lastCmd.Load(); spec != nil {
 		cmd = spec.Name
 	}
-	user := cmp.Or(c.User(), defaultUser)     // like Redis, show the default user before AUTH
-	user = strings.ReplaceAll(user, " ", "-") // spaces separate the fields, and [command.TrustedUser] has one
+	user := listedUser(cmp.Or(c.User(), defaultUser)) // like Redis, show the default user before AUTH
 
 	flags := ""
 	if c.box.monitoring.Load() {
@@ -239,3 +238,6 @@ func (c *Client) infoLine(now time.Time) string {
 		subs[channels].Load(), subs[patterns].Load(), subs[shards].Load(), queued,
 		min(waiting, 1), waiting, waiting, cmd, user, redirect, c.wire.Proto(), c.attrs.libName, c.attrs.libVer)
 }
+
+// listedUser returns a user's name as CLIENT LIST shows it. Spaces separate the fields, and [command.TrustedUser] has one.
+func listedUser(name string) string { return strings.ReplaceAll(name, " ", "-") }

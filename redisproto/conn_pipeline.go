@@ -270,7 +270,7 @@ func (c *Client) record(spec *command.Spec, args [][]byte, reply resp.Value, too
 		c.out.traffic++
 	}
 	if c.srv.meter.Record(spec, args, &reply, took) {
-		c.srv.slowlog.note(spec, args, took, c.addr, c.attrs.name)
+		c.srv.slowlog.note(spec, args, took, c)
 		c.srv.latency.note(spec, took)
 	}
 }

@@ -96,7 +96,7 @@ func (m *memBackend) Specs() []*command.Spec {
 			Group:    "list",
 		},
 		{Name: "keys", Arity: 2, Flags: command.ReadOnly | command.EveryKey, Group: "generic"},
-		{Name: "scan", Arity: -2, Flags: command.ReadOnly | command.EveryKey, Group: "generic"},
+		{Name: "scan", Arity: -2, Flags: command.ReadOnly | command.EveryKey, Group: "generic", Join: command.Pages},
 		{Name: "flushall", Arity: -1, Flags: command.Write | command.EveryKey | command.NeedsEveryKey, Group: "server"},
 		{Name: "count", Arity: -1, Group: "string"},
 		{Name: "fill", Arity: 2, Group: "string"},

@@ -143,12 +143,16 @@ func (h *hub) deliver(m Message) (count int) {
 	defer h.mu.RUnlock()
 	channel := resp.Str(m.Channel)
 	payload := resp.Str(m.Payload)
+	key, isEvent := keyOfEvent(m.Channel, m.Payload)
 	send := func(to members, elems ...resp.Value) {
 		count += len(to.clients.m)
 		var f frame
 		for c := range to.clients.m {
 			// Encode nothing for a client that has exceeded its limit: thousands of its patterns may match.
 			if c.wire.Out.Failed() {
+				continue
+			}
+			if isEvent && !c.MayRead(key) {
 				continue
 			}
 			if f.resp2 == nil {

@@ -112,7 +112,7 @@ func pubsubChannels(c *Client, args [][]byte) resp.Value {
 		return errReply
 	}
 	return resp.Strs(slices.DeleteFunc(names, func(name string) bool {
-		return !c.account.perms.Load().MaySubscribe(name, false)
+		return !maySeeChannel(c.account.perms.Load(), name, false)
 	})...)
 }
 

@@ -225,6 +225,18 @@ func (u *User) MayUse(key Key) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.mayUse(key) })
 }
 
+// KeyPatterns returns the glob patterns of the keys to which any of the user's selectors grants the requested access.
+func (u *User) KeyPatterns(access Access) (list []string) {
+	for i := range u.selectors {
+		for _, k := range u.selectors[i].keys {
+			if k.access&access == access {
+				list = append(list, k.pattern)
+			}
+		}
+	}
+	return list
+}
+
 // MaySubscribe reports whether any rule lets the user subscribe to a channel, or to a pattern of channels.
 func (u *User) MaySubscribe(name string, pattern bool) bool {
 	return slices.ContainsFunc(u.selectors, func(s selector) bool { return s.maySubscribe(name, pattern) })

@@ -88,18 +88,14 @@ func isRejection(errText string) bool {
 	})
 }
 
-// separators escapes INFO's field separators, as Redis does.
-var separators = strings.NewReplacer("#", "_", ":", "_")
-
-// countError counts an error reply by its prefix.
+// countError counts an error reply by its prefix. A script's error can start with any word, such as a key, and users
+// without permission for it read the counts. So only a word in the form of an error code is a prefix.
 func (m *Meter) countError(errText string) {
 	m.totals.ErrorReplies.Add(1)
 	kind, _, _ := strings.Cut(errText, " ")
-	unprintable := func(r rune) bool { return r < '!' || r > '~' }
-	if kind == "" || len(kind) > maxErrorPrefix || strings.ContainsFunc(kind, unprintable) {
+	if kind == "" || len(kind) > maxErrorPrefix || strings.Trim(kind, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_") != "" {
 		kind = "ERR"
 	}
-	kind = separators.Replace(kind) // sanitized for use as a metric label and INFO field name
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, known := m.errors[kind]; known || len(m.errors) < maxErrorKinds {

@@ -41,7 +41,8 @@ func (n *Node) newLocalCommands() *localCommands {
 // all returns the commands to register with the Redis server.
 func (c *localCommands) all(b *backend) []redisproto.Command {
 	sessions := sessionlease.Commands(b.sessions)
-	list := slices.Concat(sessions, c.admin.All(), c.backup.All(), c.info.All(), c.locks.All())
+	operators := c.admin.HidePrefixes(slices.Concat(c.admin.All(), c.backup.All()))
+	list := slices.Concat(sessions, operators, c.info.All(), c.locks.All())
 	return b.requireRunning(append(list, c.functions.Command()))
 }
 

@@ -160,13 +160,13 @@ func hasElement(v resp.Value, text string) bool {
 }
 
 // harmless lists the commands that need no key or channel permission, because they neither reveal nor change
-// other users' data. SCAN and REF.RECORDS omit forbidden keys, and a session belongs to whoever knows its ID.
+// other users' data. The listings omit forbidden keys, and a session belongs to whoever knows its ID.
 var harmless = strings.Fields(`
 	acl|cat acl|genpass acl|help acl|whoami auth client|caching client|getname client|getredir client|help client|id client|info
 	client|no-touch client|reply client|setinfo client|setname client|tracking client|trackinginfo cluster|help cluster|info
 	cluster|keyslot cluster|myid cluster|nodes cluster|shards cluster|slots command|count command|docs command|getkeys
 	command|getkeysandflags command|help command|info command|list config|help dbsize discard echo exec function|help
-	function|kill hello latency|help lolwut memory|doctor memory|help memory|malloc-stats memory|purge memory|stats module|help
+	function|kill hello latency|help lock.list lock.top lolwut memory|doctor memory|help memory|malloc-stats memory|purge memory|stats module|help
 	multi object|help phonon.backup|help phonon.import|help phonon.mirror|help phonon.node|help phonon.place|help phonon.region|help
 	phonon.restore|help phonon.upgrade|help ping pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub
 	punsubscribe quit readonly readwrite ref.records reset scan script|debug script|exists script|flush

@@ -279,6 +279,13 @@ var Table = []Difference{
 			"comparing a client's prefixes with each other.",
 	},
 	{
+		Commands: []string{"monitor", "slowlog|get", "acl|log", "client|list"},
+		What: "These commands, and keyspace events, show only the keys and channels that their user " +
+			"[may see](permissions.md#what-a-user-sees). A user who may not read all keys sees no names of other " +
+			"users' connections.",
+		Why: "A user should not see the keys of others.",
+	},
+	{
 		Commands: []string{"debug"},
 		What:     "Only SLEEP and HELP are supported.",
 		Why:      "The other subcommands inspect Redis's internals, or crash it.",

@@ -125,7 +125,7 @@ func (c *Commands) changeImports(change func(*system.State) error) resp.Value {
 }
 
 // importWarnings explains how to resume each unfinished import.
-func (c *Commands) importWarnings(state *system.State, groups []health.GroupView) (list []string) {
+func (c *Commands) importWarnings(v viewer, state *system.State, groups []health.GroupView) (list []string) {
 	names := imports(state)
 	if len(names) == 0 {
 		return nil
@@ -146,7 +146,8 @@ func (c *Commands) importWarnings(state *system.State, groups []health.GroupView
 	for _, name := range names {
 		line := redactImport(state.Settings[name]) // a record that an earlier release stored may have a password
 		text := fmt.Sprintf(
-			"an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when, line)
+			"an import is not complete, so keys may be missing; %s, \"phononctl import %s\" continues it", when,
+			v.Reveal(line))
 		if systemHasLeader(groups) {
 			text += `; "phononctl import --cancel" abandons it and keeps the keys that were copied`
 		}

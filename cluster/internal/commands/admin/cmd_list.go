@@ -9,6 +9,7 @@ import (
 
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
+	"phonond/cluster/internal/observe/audit"
 	"phonond/cluster/internal/observe/history"
 	"phonond/fsm/system"
 	"phonond/redisproto/resp"
@@ -55,7 +56,7 @@ func (c *Commands) members([][]byte) resp.Value {
 }
 
 // regions implements PHONON.REGIONS.
-func (c *Commands) regions([][]byte) resp.Value {
+func (c *Commands) regions(v viewer, _ [][]byte) resp.Value {
 	state := c.State.Load()
 	var (
 		wg     sync.WaitGroup
@@ -64,7 +65,7 @@ func (c *Commands) regions([][]byte) resp.Value {
 		groups = map[string]health.GroupView{}
 	)
 	wg.Go(func() { rtts = c.measureRoundTrips() })
-	wg.Go(func() { used = c.locality() })
+	wg.Go(func() { used = c.locality(v) })
 	for _, g := range c.Survey.Groups() {
 		groups[g.Name] = g
 	}
@@ -197,7 +198,7 @@ func (c *Commands) digests(args [][]byte) resp.Value {
 }
 
 // history implements PHONON.HISTORY [SINCE unix-time].
-func (c *Commands) history(args [][]byte) resp.Value {
+func (c *Commands) history(v viewer, args [][]byte) resp.Value {
 	since := int64(0)
 	if len(args) > 1 {
 		n, err := strconv.ParseInt(string(args[len(args)-1]), 10, 64)
@@ -220,7 +221,7 @@ func (c *Commands) history(args [][]byte) resp.Value {
 		events := resp.ListOf(h.Events, func(e history.Event) resp.Value {
 			return resp.Fields(
 				"at", e.At,
-				"what", e.What,
+				"what", audit.Describe(e, v),
 				"group", e.Group,
 				"who", e.Who,
 				"node", e.Node,

@@ -47,14 +47,18 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 }
 
 // queryMirrors calls all nodes. Nodes that do not respond are missing from the result.
-func queryMirrors(peers *rpc.Peers, q mirrorRequest) map[string]mirrorReply {
-	return rpc.CallAllJSON[mirrorReply](peers, "mirror", q)
+func queryMirrors(v viewer, peers *rpc.Peers, q mirrorRequest) map[string]mirrorReply {
+	replies := rpc.CallAllJSON[mirrorReply](peers, "mirror", q)
+	for _, reply := range replies {
+		hideMirrorKeys(v, reply)
+	}
+	return replies
 }
 
 // queryMirroredRegions calls all nodes for PHONON.MIRROR subcommand [region]. It also returns the regions that
 // the command applies to.
 func (c *Commands) queryMirroredRegions(
-	do string, args [][]byte,
+	v viewer, do string, args [][]byte,
 ) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
 	q := mirrorRequest{Do: do}
 	switch len(args) {
@@ -64,7 +68,7 @@ func (c *Commands) queryMirroredRegions(
 	default:
 		return nil, nil, resp.ErrArity("phonon.mirror|" + strings.ToLower(string(args[1])))
 	}
-	replies = queryMirrors(c.Peers, q)
+	replies = queryMirrors(v, c.Peers, q)
 	regions = c.mirrored(replies)
 	switch {
 	case regions == nil:
@@ -81,9 +85,9 @@ func (c *Commands) queryMirroredRegions(
 // queryReplicatedRegions is like queryMirroredRegions, but omits regions that lack a replica of some group. No
 // node there can feed that group to the mirror, so a retrying client would wait forever.
 func (c *Commands) queryReplicatedRegions(
-	do string, args [][]byte,
+	v viewer, do string, args [][]byte,
 ) (replies map[string]mirrorReply, regions []string, errReply resp.Value) {
-	replies, all, errReply := c.queryMirroredRegions(do, args)
+	replies, all, errReply := c.queryMirroredRegions(v, do, args)
 	if errReply.IsError() {
 		return nil, nil, errReply
 	}
@@ -135,8 +139,8 @@ func (c *Commands) mirrored(replies map[string]mirrorReply) (regions []string) {
 }
 
 // showMirrors implements PHONON.MIRROR STATUS [region].
-func (c *Commands) showMirrors(args [][]byte) resp.Value {
-	replies, regions, errReply := c.queryMirroredRegions("", args)
+func (c *Commands) showMirrors(v viewer, args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryMirroredRegions(v, "", args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -200,15 +204,19 @@ func mirrorRows(node system.Node, a mirrorReply, answered bool) (rows []resp.Val
 }
 
 // resyncMirrors implements PHONON.MIRROR RESYNC [region].
-func (c *Commands) resyncMirrors(args [][]byte) resp.Value { return c.startOnMirrors("resync", args) }
+func (c *Commands) resyncMirrors(v viewer, args [][]byte) resp.Value {
+	return c.startOnMirrors(v, "resync", args)
+}
 
 // verifyMirrors implements PHONON.MIRROR VERIFY [region].
-func (c *Commands) verifyMirrors(args [][]byte) resp.Value { return c.startOnMirrors("verify", args) }
+func (c *Commands) verifyMirrors(v viewer, args [][]byte) resp.Value {
+	return c.startOnMirrors(v, "verify", args)
+}
 
 // startOnMirrors starts a resync or verification on the node that feeds each region's mirror, or on all nodes
 // of a region without such a node.
-func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
-	replies, regions, errReply := c.queryReplicatedRegions(do, args)
+func (c *Commands) startOnMirrors(v viewer, do string, args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryReplicatedRegions(v, do, args)
 	if errReply.IsError() {
 		return errReply
 	}
@@ -238,8 +246,8 @@ func (c *Commands) startOnMirrors(do string, args [][]byte) resp.Value {
 }
 
 // showVerified implements PHONON.MIRROR VERIFIED [region].
-func (c *Commands) showVerified(args [][]byte) resp.Value {
-	replies, regions, errReply := c.queryReplicatedRegions("", args)
+func (c *Commands) showVerified(v viewer, args [][]byte) resp.Value {
+	replies, regions, errReply := c.queryReplicatedRegions(v, "", args)
 	if errReply.IsError() {
 		return errReply
 	}

@@ -148,7 +148,7 @@ func (c *Commands) limitMigrations(args [][]byte) resp.Value {
 }
 
 // listPlaces implements PHONON.PLACE LIST.
-func (c *Commands) listPlaces([][]byte) resp.Value {
+func (c *Commands) listPlaces(v viewer, _ [][]byte) resp.Value {
 	s := c.latest() // read fresh metadata, because backups use this reply to detect a key migration in progress
 	paused := s.Settings[metadata.MigrationPaused] != ""
 	places := s.KeyPlacement()
@@ -172,7 +172,7 @@ func (c *Commands) listPlaces([][]byte) resp.Value {
 	}
 
 	return resp.Fields(
-		"rules", listRules(s, places),
+		"rules", listRules(v, s, places),
 		"moved_percent", percent,
 		"paused", paused,
 		"move", s.LastMigration,
@@ -197,8 +197,8 @@ func (c *Commands) latest() *system.State {
 	return c.State.Load()
 }
 
-// listRules returns the placement rules, followed by the default placement as a rule with an empty prefix.
-func listRules(s *system.State, p system.KeyPlacement) resp.Value {
+// listRules returns the placement rules that v may see, followed by the default placement as a rule with an empty prefix.
+func listRules(v viewer, s *system.State, p system.KeyPlacement) resp.Value {
 	home := func(name string) string {
 		if g := s.Group(name); g != nil {
 			return g.Home
@@ -212,6 +212,7 @@ func listRules(s *system.State, p system.KeyPlacement) resp.Value {
 	for _, prefix := range s.Everywhere {
 		rules = append(rules, resp.Fields("prefix", prefix, "region", placement.Everywhere))
 	}
+	rules = slices.DeleteFunc(rules, func(r resp.Value) bool { return !v.MayRead(r.Field("prefix").Str) })
 	where := home(metadata.SoleOwner(p))
 	return resp.List(append(rules, resp.Fields("prefix", "", "region", where))...)
 }

@@ -74,7 +74,7 @@ func blockingGroups(groups []health.GroupView) string {
 }
 
 // migrationWarnings reports what is holding up the current migration, and how to resume or cancel it.
-func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupView) []string {
+func (c *Commands) migrationWarnings(v viewer, state *system.State, groups []health.GroupView) []string {
 	if state.Migration == nil {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (c *Commands) migrationWarnings(state *system.State, groups []health.GroupV
 	}
 	if reasons := c.Migrator.Stalls(state.Migration.Number, leaders); len(reasons) > 0 {
 		return []string{fmt.Sprintf("%s is stalled: %s. It resumes automatically once that is fixed%s",
-			what, strings.Join(reasons, "; "), back)}
+			what, v.Reveal(strings.Join(reasons, "; ")), back)}
 	}
 	if state.Migration.Rollback != nil {
 		return []string{"the keys of a cancelled migration are being moved back; phononctl place --list shows the progress"}

@@ -38,7 +38,8 @@ func (c *Commands) usage() usage {
 	return u
 }
 
-func (c *Commands) locality() locality {
+// locality collects the traffic of all nodes, without the prefixes that v may not read.
+func (c *Commands) locality(v viewer) locality {
 	l := locality{
 		state:      c.State.Load(),
 		calls:      map[string]map[string]int64{},
@@ -68,6 +69,7 @@ func (c *Commands) locality() locality {
 			l.localReads[node.Region] = near
 		}
 	}
+	maps.DeleteFunc(l.samples, func(prefix string, _ map[string]int64) bool { return !v.MayRead(prefix) })
 	return l
 }
 

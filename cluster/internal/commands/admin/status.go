@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/config"
 	"phonond/cluster/internal/commands/backup"
 	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/metadata"
@@ -17,7 +18,7 @@ import (
 )
 
 // status implements PHONON.STATUS.
-func (c *Commands) status([][]byte) resp.Value {
+func (c *Commands) status(v viewer, _ [][]byte) resp.Value {
 	var (
 		wg         sync.WaitGroup
 		mirrors    map[string]mirrorReply
@@ -26,9 +27,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		records    map[string]map[string]recordCounts
 	)
 	wg.Go(func() { records = c.queryRecords() })
-	wg.Go(func() { mirrors = queryMirrors(c.Peers, mirrorRequest{}) })
+	wg.Go(func() { mirrors = queryMirrors(v, c.Peers, mirrorRequest{}) })
 	wg.Go(func() { files = c.fileWarnings() })
-	wg.Go(func() { badConfigs = c.badConfigs() })
+	wg.Go(func() { badConfigs = c.badConfigs(v) })
 	groups, reports := c.Survey.GroupsAndReports()
 	wg.Wait()
 	state := c.State.Load()
@@ -47,9 +48,9 @@ func (c *Commands) status([][]byte) resp.Value {
 		return !g.Health.Survival(state, network).Met
 	})
 	warnings := slices.Concat(
-		c.warnings(state, groups, reports, network),
+		c.warnings(v, state, groups, reports, network),
 		recordWarnings(groups, records),
-		backup.FailureWarnings(state),
+		backup.FailureWarnings(state, v.Reveal),
 		c.clockWarnings(),
 		mirrorWarnings(mirrors),
 		masterWarnings(state, mirrors),
@@ -67,7 +68,7 @@ func (c *Commands) status([][]byte) resp.Value {
 		"goal", state.Goal,
 		"features", state.Features,
 		"default_placement", string(metadata.DefaultPlacement(places)),
-		"placement_rules", rulesAtHome(places),
+		"placement_rules", rulesAtHome(v, places),
 		"uptime_seconds", int64(time.Since(c.Started).Seconds()),
 		"regions", len(state.Homes()),
 		"witness_regions", strings.Join(state.Witnesses, ","),
@@ -100,9 +101,9 @@ func afterMigration(state *system.State) *system.State {
 	return &moved
 }
 
-// rulesAtHome formats the placement rules, showing each group as the region where its leader should run.
-func rulesAtHome(state *system.State) string {
-	rules := metadata.PlacementRules(state)
+// rulesAtHome formats the placement rules that v may see, showing each group as the region where its leader should run.
+func rulesAtHome(v viewer, state *system.State) string {
+	rules := slices.DeleteFunc(metadata.PlacementRules(state), func(r config.Rule) bool { return !v.MayRead(r.Prefix) })
 	for i := range rules {
 		if g := state.Group(rules[i].Region); g != nil {
 			rules[i].Region = g.Home
@@ -199,7 +200,7 @@ func (c *Commands) configProblem() string {
 }
 
 // badConfigs returns the nodes that would fail to restart with their current files.
-func (c *Commands) badConfigs() (list []health.NeededNode) {
+func (c *Commands) badConfigs(v viewer) (list []health.NeededNode) {
 	if c.CheckConfig == nil { // a dev cluster runs in one process without configuration files
 		return nil
 	}
@@ -209,7 +210,7 @@ func (c *Commands) badConfigs() (list []health.NeededNode) {
 			list = append(list, health.NeededNode{
 				Node: node,
 				Why: fmt.Sprintf("phonond config check fails on node %s, so it may fail to restart: %s",
-					node, problem),
+					node, v.Reveal(problem)),
 			})
 		}
 	}

@@ -17,13 +17,13 @@ import (
 // This file builds the warnings of PHONON.STATUS. Each states a problem and what to do about it.
 
 func (c *Commands) warnings(
-	state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
+	v viewer, state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
 ) (list []string) {
 	if metadata.Restoring(state.Settings) {
 		list = append(list, restoreWarning(state, groups))
 	}
 	list = append(list, linkWarnings(network.Links)...)
-	list = append(list, c.importWarnings(state, groups)...)
+	list = append(list, c.importWarnings(v, state, groups)...)
 	unreachable := unreachableNodes(groups)
 	for _, node := range state.Nodes {
 		if node.Leaving && unreachable[node.ID] == nil {
@@ -42,17 +42,17 @@ func (c *Commands) warnings(
 		for _, addr := range slices.Sorted(maps.Keys(*rejections)) {
 			list = append(list, fmt.Sprintf(
 				"the regions setting lists %s, but the node at that address rejects this node: %s", addr,
-				(*rejections)[addr]))
+				v.Reveal((*rejections)[addr]))) // it may quote placement rules
 		}
 	}
-	list = append(list, c.migrationWarnings(state, groups)...)
+	list = append(list, c.migrationWarnings(v, state, groups)...)
 	return slices.Concat(
 		list,
 		healthWarnings(state, groups),
 		goalWarnings(state, groups, network),
 		soleRegionWarnings(state, groups),
 		c.repairWarnings(state, groups, reports),
-		c.unreachableWarnings(state, groups, reports, network),
+		c.unreachableWarnings(v, state, groups, reports, network),
 		health.NodeWarnings(groups),
 		fullDisks(groups),
 		slowDisks(groups),
@@ -158,7 +158,7 @@ func healthWarnings(state *system.State, groups []health.GroupView) (list []stri
 
 // unreachableWarnings explains what to do about each unreachable node.
 func (c *Commands) unreachableWarnings(
-	state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
+	v viewer, state *system.State, groups []health.GroupView, reports health.NodeReports, network health.Network,
 ) (list []string) {
 	unreachable := unreachableNodes(groups)
 	self := state.Node(c.Peers.Self)
@@ -171,7 +171,7 @@ func (c *Commands) unreachableWarnings(
 		switch node := state.Node(id); {
 		case node == nil: // the node was just removed, and is about to leave its groups
 		case reports[id].Starting != "":
-			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, reports[id].Starting))
+			list = append(list, fmt.Sprintf("node %s is starting, but %s", id, v.Reveal(reports[id].Starting)))
 		case !health.Down(groups, id) && network.Between(self, node) != nil: // the link has its own warning
 		case node.Leaving && allHaveLeaders(groups):
 			advice := c.removeAdvice(state, groups, node)

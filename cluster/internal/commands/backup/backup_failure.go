@@ -42,8 +42,9 @@ func (c *Commands) recordFailure(args [][]byte) resp.Value {
 const retiredAfter = 48 * time.Hour
 
 // FailureWarnings says when and why the last nightly backup failed, unless a later one has succeeded. A backup that is
-// made by hand, or is not uploaded, does not end the warning at once: the upload may still be broken.
-func FailureWarnings(s *system.State) []string {
+// made by hand, or is not uploaded, does not end the warning at once: the upload may still be broken. The reason may
+// name keys, and so passes through reveal.
+func FailureWarnings(s *system.State, reveal func(string) string) []string {
 	var f failure
 	if json.Unmarshal([]byte(s.Settings[failureSetting]), &f) != nil {
 		return nil
@@ -58,5 +59,5 @@ func FailureWarnings(s *system.State) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s",
-		at.UTC().Format(time.RFC3339), f.Host, f.Reason)}
+		at.UTC().Format(time.RFC3339), f.Host, reveal(f.Reason))}
 }

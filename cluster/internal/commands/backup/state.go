@@ -52,6 +52,11 @@ func checkNoInPlace(settings map[string]string) error {
 	return nil
 }
 
+// RestoredPrefixes returns the key prefixes that errors and [RestoreAdvice] may quote. They can be empty.
+func RestoredPrefixes(settings map[string]string) []string {
+	return []string{parseGated(settings[metadata.RestoreSetting]).prefix, inPlaceOf(settings).Prefix}
+}
+
 // IfInterrupted is the phrase with which [RestoreAdvice] introduces the commands that it suggests.
 const IfInterrupted = "if phononctl restore was interrupted"
 

@@ -43,7 +43,7 @@ func (c *Commands) info(client *redisproto.Client, args [][]byte) resp.Value {
 		{Name: "Cluster", Fields: c.infoCluster},
 		{Name: "Phonond", Fields: c.infoPhonond},
 		{Name: "Locks", Fields: c.infoLocks},
-		{Name: "Mirror", Fields: c.infoMirror},
+		{Name: "Mirror", Fields: func() []redisproto.Field { return c.infoMirror(client) }},
 		{Name: "Keyspace", Fields: c.infoKeyspace},
 	})
 }
@@ -324,7 +324,7 @@ func (c *Commands) infoKeyspace() []redisproto.Field {
 const infoTimeout = 500 * time.Millisecond
 
 // infoMirror returns INFO's mirror section: the worst values of any group, then one field per group.
-func (c *Commands) infoMirror() []redisproto.Field {
+func (c *Commands) infoMirror(client *redisproto.Client) []redisproto.Field {
 	list := c.Mirror.MirrorStatus()
 	if list == nil {
 		return nil
@@ -352,7 +352,7 @@ func (c *Commands) infoMirror() []redisproto.Field {
 		field("mirror_state", string(state)),
 		field("mirror_lag_ms", last.LagMs),
 		field("mirror_waiting", last.Waiting),
-		field("mirror_last_error", last.Error),
+		field("mirror_last_error", client.Reveal(last.Error)),
 		field("mirror_last_error_ms", last.ErrorMs),
 	}, groups...)
 }

@@ -17,6 +17,7 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -171,17 +172,34 @@ func (q *topQuery) request() []string {
 	return append([]string{"foremost", q.by, count, q.name, strconv.Itoa(q.clients), q.match}, q.key...)
 }
 
+// requestAmong is like request for a client that may read only the keys that match the patterns. The groups must skip
+// the others before they cut their lists, or those would crowd out the client's locks.
+func (q topQuery) requestAmong(patterns []string) []string {
+	if q.by == "" { // a leader measures only a bounded number of keys
+		q.count = math.MaxInt32
+		return q.request()
+	}
+	return slices.Concat([]string{"foremost.among", strconv.Itoa(len(patterns))}, patterns, q.request()[1:])
+}
+
 // topLocks implements LOCK.TOP.
 func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value {
 	q, ok := parseTop(args[1:])
 	if !ok {
 		return resp.ErrSyntax
 	}
-	replies, errReply := c.askOwners(client.Context(), client.DB(), q.request()...)
+	request := q.request()
+	if !client.MayReadAll() {
+		if !c.State.Supports(feature.OwnLocks) {
+			return resp.ErrVersionGated
+		}
+		request = q.requestAmong(client.ReadablePatterns())
+	}
+	replies, errReply := c.askOwners(client.Context(), client.DB(), request...)
 	if errReply.IsError() {
 		return errReply
 	}
-	all := concat(replies)
+	all := slices.DeleteFunc(concat(replies), func(l resp.Value) bool { return !client.MayRead(l.Field("key").Str) })
 
 	rank := "waited-ms"
 	if q.by != "" {

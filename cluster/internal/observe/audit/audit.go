@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,10 +44,43 @@ func (a *Trail) Record(e redisproto.AuditEntry) {
 		attrs = append(attrs, "within", e.Within)
 		what += " (in " + e.Within + ")"
 	}
-	if e.Outcome != redisproto.AuditOK {
-		what += " (" + e.Outcome + ")"
+	a.write(history.Event{
+		What:    withOutcome(what, e.Outcome),
+		Who:     e.User,
+		Client:  e.Client,
+		Outcome: e.Outcome,
+		Command: e.Name,
+		Key:     e.Key,
+	}, attrs...)
+}
+
+func withOutcome(what, outcome string) string {
+	if outcome == redisproto.AuditOK {
+		return what
 	}
-	a.write(history.Event{What: what, Who: e.User, Client: e.Client, Outcome: e.Outcome, Command: e.Name}, attrs...)
+	return what + " (" + outcome + ")"
+}
+
+// suppressed is the Command of an event that counts the denials which were not recorded.
+const suppressed = "(suppressed)"
+
+// Viewer is a client that reads the history.
+type Viewer interface {
+	MaySeeAudited(redisproto.AuditEntry) bool
+}
+
+// Describe returns the text of an event for a client. If it is an audit entry whose arguments the client may not see,
+// the text has only the command's name and outcome.
+func Describe(e history.Event, to Viewer) string {
+	entry := redisproto.AuditEntry{User: e.Who, Name: e.Command, Key: e.Key}
+	if e.Outcome == "" || e.Command == suppressed || to.MaySeeAudited(entry) {
+		return e.What
+	}
+	name := strings.ToUpper(strings.ReplaceAll(e.Command, "|", " "))
+	if name == "" { // Up to 0.7.0: nodes report no name, but the text starts with it
+		name, _, _ = strings.Cut(e.What, " ")
+	}
+	return withOutcome(name+" "+redisproto.HiddenArgs, e.Outcome)
 }
 
 // admit counts a denied command, and reports whether to record it.
@@ -94,6 +128,7 @@ func (a *Trail) flushDenials() {
 				What:    fmt.Sprintf("%d more commands (denied)", n),
 				Who:     user,
 				Outcome: redisproto.AuditDenied,
+				Command: suppressed,
 			}
 			a.write(event, "user", user, "outcome", redisproto.AuditDenied, "suppressed", n)
 		}

@@ -46,7 +46,8 @@ type Event struct {
 	// These fields are set only in audit entries: see [redisproto.AuditEntry].
 	Client  string `json:"client,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
-	Command string `json:"-"` // the command name
+	Command string `json:"command,omitempty"` // the command name
+	Key     string `json:"key,omitempty"`
 }
 
 // History is a node's series and events from the last hour.

@@ -19,16 +19,21 @@ func (s *Sessions) Info(c Conn, args [][]byte) resp.Value {
 		return errReply
 	}
 	info := s.describe(ctx, h)
-	if info.IsError() || mayAlwaysUse(c, h) {
+	if info.IsError() {
 		return info
 	}
-	if errReply := checkKeys(c, h, info); errReply.IsError() {
-		return errReply
+	if !mayAlwaysUse(c, h) {
+		if errReply := checkKeys(c, h, info); errReply.IsError() {
+			return errReply
+		}
 	}
+	// Even the user's own session can hold other keys, which a user with more permissions has acquired in it.
+	owns := &info.Elems[len(info.Elems)-1]
+	owns.Elems = slices.DeleteFunc(owns.Elems, forbiddenTo(c))
 	return info
 }
 
-// describe returns the reply of SESSION.INFO for one incarnation of a session.
+// describe returns the reply of SESSION.INFO for one incarnation of a session. Its last field lists the grants.
 func (s *Sessions) describe(ctx context.Context, h head) resp.Value {
 	home := fsm.SessionGroup(h.id)
 	info, owns, errReply := s.describeIn(ctx, home, h)

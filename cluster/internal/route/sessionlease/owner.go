@@ -83,13 +83,8 @@ func checkKeys(c Conn, h head, info resp.Value) (errReply resp.Value) {
 	if info.IsError() {
 		return info
 	}
-	forbidden := func(grant resp.Value) bool {
-		key := grant.Field("key").Str
-		resource, derived := fsm.ResourceOf(key)
-		return !c.MayUse(key) && !(derived && c.MayUse(resource))
-	}
 	switch owns := info.Field("owns").Elems; {
-	case slices.ContainsFunc(owns, forbidden):
+	case slices.ContainsFunc(owns, forbiddenTo(c)):
 		errReply = resp.Err("NOPERM this user has no permissions to access one of the keys that this session holds")
 	case len(owns) == 0 && h.user != "":
 		errReply = errtext.ForeignSession
@@ -98,4 +93,13 @@ func checkKeys(c Conn, h head, info resp.Value) (errReply resp.Value) {
 	}
 	c.DenySession(h.id)
 	return errReply
+}
+
+// forbiddenTo returns a function that reports whether c may use neither the key of a grant, nor its resource.
+func forbiddenTo(c Conn) func(grant resp.Value) bool {
+	return func(grant resp.Value) bool {
+		key := grant.Field("key").Str
+		resource, derived := fsm.ResourceOf(key)
+		return !c.MayUse(key) && !(derived && c.MayUse(resource))
+	}
 }
