@@ -24,6 +24,13 @@
 //	kind    u32 le  1 entry, 2 index (a u32 offset per entry; ends the segment), 3 end of batch
 //	number  u32 le  data length; for kind 3, the CRC-32C since the previous batch or the start of the file
 //
-// At startup, phonond zeroes the bytes after the last complete batch, and rejects the log if a complete batch follows a
-// damaged one.
+// "wal/synced" marks the end of a batch that has reached the disk. It is ignored if it is missing or its checksum is
+// wrong. Releases up to 0.7.0 leave it as it is, which keeps it true:
+//
+//	segment  u64 le  the segment's id
+//	offset   u64 le  the end of the batch
+//	sum      u32 le  the CRC-32C of the other fields
+//
+// At startup, phonond zeroes the bytes after the last complete batch. It rejects the log if a complete batch follows a
+// damaged one, or if the log ends before the mark.
 package storage

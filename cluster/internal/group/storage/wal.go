@@ -70,7 +70,7 @@ type WALConfig struct {
 	Log *slog.Logger
 
 	// Files stores the segments, and Meta their list. They default to the file system and a bbolt file in Dir.
-	// Files.Create must allocate the full requested size.
+	// Files.Create must allocate the full requested size. A log with other Files has no [mark].
 	Files types.VFS
 	Meta  types.MetaStore
 	// SegmentBytes is the length of a segment. Default 8 MiB.
@@ -90,8 +90,12 @@ type WAL struct {
 
 // NewWAL opens or creates a log store.
 func NewWAL(c WALConfig) (_ *WAL, err error) {
+	var synced *mark
 	if c.Files == nil {
 		c.Files = fs.New()
+		if synced, err = openMark(filepath.Join(c.Dir, markFile)); err != nil {
+			return nil, err
+		}
 	}
 	if c.Meta == nil {
 		c.Meta = &metadb.BoltMetaDB{}
@@ -100,11 +104,15 @@ func NewWAL(c WALConfig) (_ *WAL, err error) {
 		c.SegmentBytes = segmentBytes
 	}
 
-	k := &walRepair{VFS: c.Files, MetaStore: c.Meta, segmentBytes: uint32(c.SegmentBytes)}
+	k := &walRepair{VFS: c.Files, MetaStore: c.Meta, segmentBytes: uint32(c.SegmentBytes), mark: synced}
 	w, err := wal.Open(c.Dir, wal.WithMetaStore(k), wal.WithSegmentFiler(segment.NewFiler(c.Dir, k)),
 		wal.WithSegmentSize(c.SegmentBytes), wal.WithLogger(NewLogger(context.Background(), c.Log)))
 	if err != nil {
 		err = errors.Join(err, c.Meta.Close())
+		synced.close()
+		if errors.Is(err, errLostEnd) {
+			return nil, synced.lostEndError(c.Dir, err)
+		}
 		for _, cause := range []error{wal.ErrCorrupt, os.ErrNotExist, io.EOF} {
 			if errors.Is(err, cause) {
 				return nil, Damaged(c.Dir, err)
@@ -123,6 +131,12 @@ func (s *WAL) StoreLogs(ls []*raft.Log) error {
 		return fmt.Errorf("create next segment: %w", cause)
 	}
 	return err
+}
+
+// Close closes the log.
+func (s *WAL) Close() error {
+	defer s.repair.mark.close()
+	return s.WAL.Close()
 }
 
 // StoreLog adds an entry.

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ import (
 //     read the rest as valid entries or as the end of a segment.
 //   - rewrites data that may never have reached the disk (see [rewriteAndSync]).
 //   - rejects a corrupt log. The library would treat a missing or truncated segment as empty, and ignore
-//     everything after a corrupt frame.
+//     everything after a corrupt frame. Only the [mark] tells lost last batches from a torn one.
 //
 // A segment is a header followed by frames. A frame has an eight-byte header and a payload padded to a multiple
 // of eight. It holds an entry, the index of a sealed segment, or the checksum that ends a batch (raft-wal,
@@ -37,6 +38,7 @@ type walRepair struct {
 	types.MetaStore
 	failure
 	segmentBytes uint32
+	mark         *mark
 }
 
 // keySegment is the stable store key for the name of the last segment file that was created. If the segment
@@ -68,7 +70,7 @@ func (r *walRepair) Create(dir, name string, size uint64) (types.WritableFile, e
 	if err != nil {
 		return nil, r.note(errors.Join(fmt.Errorf("%s: %w", name, err), f.Close()))
 	}
-	return f, nil
+	return r.mark.follow(f, name), nil
 }
 
 // Delete removes a segment.
@@ -81,8 +83,16 @@ func (r *walRepair) OpenReader(dir, name string) (types.ReadableFile, error) {
 	return atomicfile.Open(func() (types.ReadableFile, error) { return r.VFS.OpenReader(dir, name) })
 }
 
-// OpenWriter opens the newest segment.
+// OpenWriter opens the newest segment for appending.
 func (r *walRepair) OpenWriter(dir, name string) (types.WritableFile, error) {
+	f, err := r.openWritable(dir, name)
+	if err != nil {
+		return nil, err
+	}
+	return r.mark.follow(f, name), nil
+}
+
+func (r *walRepair) openWritable(dir, name string) (types.WritableFile, error) {
 	return atomicfile.Open(func() (types.WritableFile, error) { return r.VFS.OpenWriter(dir, name) })
 }
 
@@ -110,7 +120,7 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 		return s, err
 	}
 	if len(s.Segments) == 0 {
-		return s, r.noSegments(dir)
+		return s, cmp.Or(r.noSegments(dir), r.mark.check(syncedEnd{}))
 	}
 
 	last := len(s.Segments) - 1
@@ -150,10 +160,15 @@ func (r *walRepair) Load(dir string) (types.PersistentState, error) {
 func (r *walRepair) ListDir(dir string) ([]string, error) {
 	names, err := r.VFS.ListDir(dir)
 	return slices.DeleteFunc(names, func(name string) bool {
-		var s types.SegmentInfo
-		_, err := fmt.Sscanf(name, "%d-%x", &s.BaseIndex, &s.ID)
-		return strings.HasSuffix(name, ".wal") && (err != nil || segment.FileName(s) != name)
+		_, ok := parseSegmentName(name)
+		return strings.HasSuffix(name, ".wal") && !ok
 	}), err
+}
+
+// parseSegmentName returns the base index and the id of a segment.
+func parseSegmentName(name string) (s types.SegmentInfo, ok bool) {
+	_, err := fmt.Sscanf(name, "%d-%x", &s.BaseIndex, &s.ID)
+	return s, err == nil && segment.FileName(s) == name
 }
 
 // noSegments is called when the segment list is empty. It returns an error if segment files exist, because the
@@ -202,9 +217,9 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 	// begun means that Create has finished for this segment, so its file must exist at its full size. Otherwise a crash
 	// may have left no file, or one without entries, which is deleted so that the library creates it again.
 	begun := string(existing) == name
-	f, err := r.OpenWriter(dir, name)
+	f, err := r.openWritable(dir, name)
 	if errors.Is(err, os.ErrNotExist) && !begun {
-		return end, nil // the segment was never created; the library will create it
+		return end, r.mark.check(syncedEnd{segment: s.ID}) // if the segment was never created, the library will create it
 	}
 	if err != nil {
 		return end, err
@@ -217,7 +232,8 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 	}
 	b := file.Bytes()
 	end = findEnd(b)
-	if !begun && end.offset == 0 {
+	lost := r.mark.check(syncedEnd{segment: s.ID, offset: int64(end.offset)})
+	if !begun && end.offset == 0 && lost == nil {
 		return end, r.Delete(dir, name)
 	}
 	if len(b) < int(s.SizeLimit) {
@@ -226,6 +242,9 @@ func (r *walRepair) repairNewest(dir string, s types.SegmentInfo) (end segmentEn
 	if hasBatch(b, end.offset) {
 		return end, fmt.Errorf("%w: corrupt frame at offset %d is followed by valid entries",
 			wal.ErrCorrupt, end.offset)
+	}
+	if lost != nil {
+		return end, lost
 	}
 
 	clear(b[end.offset:])
