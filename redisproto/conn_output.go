@@ -14,12 +14,12 @@ const longReply = 16 << 10
 
 // sendReplies sends the replies to a pipeline.
 func (c *Client) sendReplies(now time.Time) {
-	// If the client should move to another node, or the server is shutting down, these replies are its last. Corking
-	// sends them together with the FIN, so that the client does not send a command that would go unanswered.
 	if dismisses := c.srv.dismisses.Load(); dismisses != nil && (*dismisses)(c) {
 		c.divert = true
 	}
-	if c.divert || c.closesForShutdown() {
+	// If the client has quit or should move to another node, or the server is shutting down, these replies are its last.
+	// Corking sends them together with the FIN, so that the client does not send a command that would go unanswered.
+	if c.quit && !c.outage.closing || c.divert || c.closesForShutdown() {
 		c.quit = true
 		c.wire.Cork()
 	}

@@ -242,16 +242,15 @@ func (c *Conn) DrainsWithin(d time.Duration) bool {
 }
 
 // Cork sends the next replies together with the FIN, so that the client cannot send another command in between.
-func (c *Conn) Cork() {
-	if c.tls == nil {
-		c.Out.socket.cork()
-	}
-}
+func (c *Conn) Cork() { c.Out.socket.cork() }
 
 // Linger half-closes the connection and discards further input, since the client may finish writing a long
 // command before it reads the last reply.
 func (c *Conn) Linger() {
 	if closeWrite(c.Conn) != nil {
+		return
+	}
+	if c.tls != nil && c.Out.CloseWrite() != nil { // TLS has only sent its alert, which may be corked
 		return
 	}
 	c.FreeInput()
