@@ -127,6 +127,7 @@ func (f *clientFilter) parseType(name []byte) (errReply resp.Value) {
 // A client selected by id or address is sought on the other nodes if it is not on this one, and a user's clients are
 // closed on all nodes. The other filters alone apply to this node, because operators drain a node with them.
 func clientKill(c *Client, args [][]byte) resp.Value {
+	args = c.srv.users.withTrustedUser(args)
 	oldSyntax := len(args) == 3
 	f := clientFilter{skipMe: !oldSyntax}
 	query := args

@@ -1,6 +1,7 @@
 package redisproto
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"net"
@@ -90,3 +91,19 @@ func (s *Server) admitTrusted(conn net.Conn) *Client {
 
 var errTrustedLogin = resp.Err("ERR the trusted port has no TLS, and a login needs a client certificate; " +
 	"use the main port, or send no password")
+
+// OnTrustedPort reports whether the client has connected to the trusted port.
+func (c *Client) OnTrustedPort() bool { return c.account.onTrustedPort() }
+
+// withTrustedUser returns a call of CLIENT KILL in which the name that CLIENT LIST shows for [command.TrustedUser]
+// is replaced by that user's own, unless an ACL user has it.
+func (us *users) withTrustedUser(args [][]byte) [][]byte {
+	listed := listedUser(command.TrustedUser)
+	args = slices.Clone(args)
+	for i := 2; i+1 < len(args); i += 2 {
+		if bytes.EqualFold(args[i], []byte("USER")) && string(args[i+1]) == listed && us.named(listed) == nil {
+			args[i+1] = []byte(command.TrustedUser)
+		}
+	}
+	return args
+}

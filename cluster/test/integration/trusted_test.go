@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -252,6 +253,60 @@ func TestResentAcquisitionGetsItsOwnLockOnlyOnTheTrustedPort(t *testing.T) {
 		wantText(t, operator, "NOSCRIPT", "EVALSHA", sha, "1", "job.lock", "ann", "60000")
 		if ttl := operator.Do("PTTL", "job.lock").Int; ttl <= 0 || ttl > 60000 {
 			t.Errorf("the lock's TTL is %d ms", ttl)
+		}
+	}, trustedRegion)
+}
+
+func TestTopologyOnTheTrustedPortNamesOnlyTrustedPorts(t *testing.T) {
+	t.Parallel()
+	configure := func(conf *config.Config) {
+		conf.RESP.ClusterEnabled = true
+		switch conf.Node {
+		case "east-1":
+			clustertest.Trusted(conf)
+		case "east-2":
+			clustertest.Trusted(conf)
+			conf.RESP.TrustedListen = addr(conf.Node, 6391)
+		}
+	}
+	clustertest.RunWithConfig(t, configure, func(t *testing.T, c *clustertest.Cluster) {
+		worker := trustedClient(t, c, "east-1")
+		for _, step := range []struct{ leader, want string }{
+			{"east-2", "0-16383 east-2:6391 east-1:6390"},
+			{"east-3", "0-16383 east-1:6390 east-2:6391"}, // the leader has no trusted port
+		} {
+			c.Transfer("east", step.leader)
+			var got []string
+			for _, slots := range worker.Do("CLUSTER", "SLOTS").Elems {
+				got = append(got, fmt.Sprintf("%d-%d", slots.Elems[0].Int, slots.Elems[1].Int))
+				for _, node := range slots.Elems[2:] {
+					got = append(got, addr(node.Elems[0].Str, int(node.Elems[1].Int)))
+				}
+			}
+			if strings.Join(got, " ") != step.want {
+				t.Errorf("led by %s: CLUSTER SLOTS has %q, want %q", step.leader, got, step.want)
+			}
+			for _, sub := range []string{"SHARDS", "NODES"} {
+				expectText(t, sub, fmt.Sprint(worker.Do("CLUSTER", sub)), "6390", "6391", "!6379", "!east-3")
+			}
+		}
+		expectText(t, "the main port", c.Client("east-1").Do("CLUSTER", "NODES").Str, "east-1:6379", "east-3:6379", "!:6390")
+	}, trustedRegion)
+}
+
+func TestClientKillKnowsTheTrustedUserThatClientListShows(t *testing.T) {
+	t.Parallel()
+	clustertest.RunWithConfig(t, clustertest.Trusted, func(t *testing.T, c *clustertest.Cluster) {
+		operator := c.Client("east-1")
+		workers := []*clustertest.Client{trustedClient(t, c, "east-1"), trustedClient(t, c, "east-2")}
+		wantText(t, operator, " user=trusted-network ", "CLIENT", "LIST")
+		if v := operator.Do("CLIENT", "KILL", "USER", "trusted-network"); v.Int != 2 {
+			t.Errorf("CLIENT KILL USER = %v, want 2", v)
+		}
+		for _, worker := range workers {
+			if v, err := worker.Try("PING"); err == nil {
+				t.Errorf("PING = %v, want a closed connection", v)
+			}
 		}
 	}, trustedRegion)
 }

@@ -48,19 +48,23 @@ func (n *clusterNode) endpoint() (host string, port int) {
 }
 
 // clusterMyID implements CLUSTER MYID.
-func (c *Commands) clusterMyID([][]byte) resp.Value { return resp.Str(RedisID(c.Peers.Self)) }
+func (c *Commands) clusterMyID(*redisproto.Client, [][]byte) resp.Value {
+	return resp.Str(RedisID(c.Peers.Self))
+}
 
 // clusterKeySlot implements CLUSTER KEYSLOT key.
-func clusterKeySlot(args [][]byte) resp.Value { return resp.Int(int(route.Slot(args[2]))) }
+func clusterKeySlot(_ *redisproto.Client, args [][]byte) resp.Value {
+	return resp.Int(int(route.Slot(args[2])))
+}
 
 // clusterInfo implements CLUSTER INFO.
-func (c *Commands) clusterInfo([][]byte) resp.Value {
+func (c *Commands) clusterInfo(client *redisproto.Client, _ [][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return verbatim(lines(c.infoCluster()))
 	}
 	var ok, size, nodes int
 	var currentEpoch, myEpoch uint64
-	for _, s := range c.shards() {
+	for _, s := range c.shardsFor(client) {
 		ok += countSlots(s.slots)
 		if len(s.slots) > 0 {
 			size++
@@ -110,12 +114,12 @@ func lines(fields []redisproto.Field) string {
 func verbatim(text string) resp.Value { return resp.Value{Kind: resp.Verbatim, Str: text} }
 
 // clusterNodes implements CLUSTER NODES.
-func (c *Commands) clusterNodes([][]byte) resp.Value {
+func (c *Commands) clusterNodes(client *redisproto.Client, _ [][]byte) resp.Value {
 	if !c.Config.RESP.ClusterEnabled {
 		return errNoCluster
 	}
 	var b strings.Builder
-	for _, s := range c.shards() {
+	for _, s := range c.shardsFor(client) {
 		for i, n := range s.nodes {
 			flags := "slave"
 			master := RedisID(s.nodes[0].ID)
@@ -144,9 +148,9 @@ func (c *Commands) clusterNodes([][]byte) resp.Value {
 }
 
 // clusterSlots implements CLUSTER SLOTS. Like Redis, it omits failed replicas, and slots that no node serves.
-func (c *Commands) clusterSlots([][]byte) resp.Value {
+func (c *Commands) clusterSlots(client *redisproto.Client, _ [][]byte) resp.Value {
 	list := resp.EmptyArray
-	for _, s := range c.shards() {
+	for _, s := range c.shardsFor(client) {
 		var nodes []resp.Value
 		for _, n := range s.nodes {
 			if !n.failed {
@@ -164,9 +168,9 @@ func (c *Commands) clusterSlots([][]byte) resp.Value {
 }
 
 // clusterShards implements CLUSTER SHARDS.
-func (c *Commands) clusterShards([][]byte) resp.Value {
+func (c *Commands) clusterShards(client *redisproto.Client, _ [][]byte) resp.Value {
 	list := resp.EmptyArray
-	for _, s := range c.shards() {
+	for _, s := range c.shardsFor(client) {
 		var slots, nodes []resp.Value
 		for _, r := range s.slots {
 			slots = append(slots, resp.Int(int(r.First)), resp.Int(int(r.Last)))

@@ -3,6 +3,7 @@
 package info
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,8 @@ type Commands struct {
 	Broker     metrics.Broker
 	Fencing    *metrics.FencingRejects
 	Memory     *health.Memory
+
+	trustedListen sync.Map // the last known resp.trusted_listen of each node, by its id
 }
 
 // All returns the commands to register with the Redis server.
@@ -51,7 +54,8 @@ type Commands struct {
 // hideFromAutoDetect.
 func (c *Commands) All() []redisproto.Command {
 	row := func(
-		name string, arity int, since, complexity, syntax, summary string, run func(args [][]byte) resp.Value,
+		name string, arity int, since, complexity, syntax, summary string,
+		run func(*redisproto.Client, [][]byte) resp.Value,
 	) redisproto.Command {
 		return redisproto.Command{
 			Spec: command.Spec{
@@ -63,13 +67,12 @@ func (c *Commands) All() []redisproto.Command {
 				Syntax:     syntax,
 				Summary:    summary,
 			},
-			Run: func(_ *redisproto.Client, args [][]byte) resp.Value { return run(args) },
+			Run: run,
 		}
 	}
 
 	info := row("info", -1, "1.0.0", "O(N)", "[section [section ...]]",
-		"Returns information and statistics about the node, in Redis's format.", nil)
-	info.Run = c.info
+		"Returns information and statistics about the node, in Redis's format.", c.info)
 	info.Flags |= command.Loading
 	info.Group = "server"
 	info.Categories = []string{"dangerous"}
