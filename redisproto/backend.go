@@ -68,8 +68,9 @@ type Backend interface {
 	// server.
 	SetSubscribers(t Topic, count int)
 	// AnnounceSubscribers tells the other nodes what SetSubscribers has recorded, and waits until their Publish
-	// takes it into account. Cancelling ctx ends only the wait.
-	AnnounceSubscribers(ctx context.Context)
+	// takes it into account. Cancelling ctx ends only the wait. It returns false if they never will, and the
+	// client is then disconnected without a confirmation.
+	AnnounceSubscribers(ctx context.Context) bool
 	// QueryNodes calls [Server.HandleQuery] on every node, including this one, and returns the replies. For a
 	// node that does not answer, it may use [AnswerPubSub] instead. silent lists those nodes.
 	QueryNodes(ctx context.Context, query [][]byte) (answers []resp.Value, silent []string, errReply resp.Value)

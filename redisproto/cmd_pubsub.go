@@ -235,7 +235,9 @@ func (c *Client) leaveAll() {
 func (c *Client) announce() {
 	if c.box.subs.unannounced {
 		c.box.subs.unannounced = false
-		c.srv.backend.AnnounceSubscribers(c.ctx)
+		if !c.srv.backend.AnnounceSubscribers(c.ctx) {
+			c.Kill()
+		}
 	}
 }
 

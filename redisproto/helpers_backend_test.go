@@ -157,8 +157,8 @@ func (m *memBackend) Publish(_ context.Context, messages []Message) []int {
 }
 
 // Publish asks every server, so the backend needs no subscriber counts.
-func (*memBackend) SetSubscribers(Topic, int)           {}
-func (*memBackend) AnnounceSubscribers(context.Context) {}
+func (*memBackend) SetSubscribers(Topic, int)                {}
+func (*memBackend) AnnounceSubscribers(context.Context) bool { return true }
 
 func (m *memBackend) QueryNodes(_ context.Context, query [][]byte) (answers []resp.Value, _ []string, errReply resp.Value) {
 	m.mu.Lock()

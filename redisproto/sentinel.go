@@ -63,7 +63,7 @@ type noData struct{ Backend }
 
 func (noData) Loading() (errReply resp.Value, loading bool) { return errReply, false }
 func (noData) SetSubscribers(Topic, int)                    {}
-func (noData) AnnounceSubscribers(context.Context)          {}
+func (noData) AnnounceSubscribers(context.Context) bool     { return true }
 
 // RejectClients closes all connections once their pending messages are sent, and closes new ones without a reply until
 // it is called with false. Client libraries try the next sentinel after a connection error, but not after an error

@@ -247,7 +247,7 @@ func (b *backend) origin(cause *command.Call) rpc.Origin {
 
 func (b *backend) SetSubscribers(t redisproto.Topic, count int) { b.broker.SetSubscribers(t, count) }
 
-func (b *backend) AnnounceSubscribers(ctx context.Context) { b.broker.Announce(ctx) }
+func (b *backend) AnnounceSubscribers(ctx context.Context) bool { return b.broker.Announce(ctx) }
 
 func (b *backend) QueryNodes(ctx context.Context, args [][]byte) ([]resp.Value, []string, resp.Value) {
 	return b.broker.Query(ctx, args)

@@ -32,7 +32,8 @@
 // instead closes the cluster port, and allows no time for work in progress. Then both take the same steps:
 //
 //  1. Cancel the background loops, and wait for an unfinished startup to give up.
-//  2. Close the Sentinel port and the Redis server, whose commands use everything else.
+//  2. Close the Sentinel port and the Redis server, whose commands use everything else. Until then, RPCs and the
+//     exchange of subscriptions go on.
 //  3. Report the final log positions to the peers, and close the RPC connections.
 //  4. Wait for the log entries in flight.
 //  5. Close the gossip, cluster and HTTP ports, and wait for the background loops.

@@ -146,6 +146,9 @@ type Node struct {
 	follower *metadataFollower
 
 	tasks tasks.Tasks
+	// calls bounds the node's RPCs and reads of metadata. It outlasts tasks, because the clients' last commands need them.
+	calls    context.Context
+	endCalls context.CancelFunc
 	// starting is done when startup has succeeded or failed. A stop waits for it, because startup may still
 	// open resources.
 	starting sync.WaitGroup

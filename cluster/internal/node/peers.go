@@ -15,7 +15,7 @@ import (
 func (n *Node) newPeers() *rpc.Peers {
 	return rpc.New(rpc.Config{
 		Self:     n.ID(),
-		Ctx:      n.tasks.Ctx,
+		Ctx:      n.calls,
 		Commands: dataCommands,
 		System:   systemCommands,
 		Replicas: n.groups,

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"phonond/cluster/internal/peer/rpc"
 	"phonond/cluster/internal/placement"
 )
 
@@ -15,6 +16,9 @@ const (
 	reportReserve = 500 * time.Millisecond
 	// closeReserve is the part reserved for closing the storage.
 	closeReserve = 500 * time.Millisecond
+	// lastCallsTimeout is how long administrative commands may delay a shutdown. It covers the drain of the clients'
+	// connections, and one call to a silent node.
+	lastCallsTimeout = time.Second + rpc.Timeout
 )
 
 // withReserve returns a context that ends earlier than ctx: by reserve, but by at most a quarter of the time left.
@@ -90,9 +94,15 @@ func (n *Node) Kill() {
 // else. Raft goes after the peer connections, because its goroutines block until those are closed.
 func (n *Node) stop(ctx context.Context) {
 	n.tasks.Cancel()
+	if ctx.Err() != nil || !n.groups.Running() { // no client gets an answer from other nodes, but startup may await one
+		n.endCalls()
+	}
+	giveUp := time.AfterFunc(lastCallsTimeout, n.endCalls)
 	n.starting.Wait()
 
 	n.stopClients(ctx)
+	giveUp.Stop()
+	n.endCalls()
 	n.drain(ctx)
 
 	n.ports.close()
@@ -114,6 +124,7 @@ func (n *Node) stopClients(ctx context.Context) {
 	n.sentinel.Close() // first, so that the clients ask another node for the master
 	ctx, cancel := withReserve(ctx, reportReserve)
 	defer cancel()
+	defer context.AfterFunc(ctx, n.endCalls)()
 	if r := n.late.router.Get(); r != nil {
 		defer context.AfterFunc(ctx, r.AbortDetached)()
 	}

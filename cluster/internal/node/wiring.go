@@ -53,6 +53,7 @@ func newNode(cfg Config, started time.Time, dir *dataDir, creds *credentials, mi
 		tasks:       tasks.Tasks{Ctx: ctx, Cancel: cancel},
 		failed:      make(chan error, 1),
 	}
+	n.calls, n.endCalls = context.WithCancel(context.Background())
 	n.self.Store(nodeRecord(cfg, dir.identity))
 
 	// What the node knows by itself.

@@ -53,7 +53,9 @@ func (c *Commands) beginBackup(client *redisproto.Client, args [][]byte) resp.Va
 
 	var token uint64
 	if len(cut.down) > 0 { // a surviving replica may know the tokens of a group without a quorum
-		token = c.Survey.LastToken()
+		if token, err = c.Survey.LastToken(); err != nil {
+			return errStopping
+		}
 	}
 	users := s.Users
 	if !c.mayCall(client, "acl", "list") {

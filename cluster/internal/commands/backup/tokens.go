@@ -9,6 +9,8 @@ import (
 	"phonond/redisproto/resp"
 )
 
+var errStopping = resp.Err("TRYAGAIN this node is stopping, and cannot ask the others for their fencing tokens; use another node")
+
 // tokens implements PHONON.TOKENS [ABOVE token].
 func (c *Commands) tokens(args [][]byte) resp.Value {
 	switch {
@@ -23,7 +25,11 @@ func (c *Commands) tokens(args [][]byte) resp.Value {
 	case len(args) != 1:
 		return resp.ErrSyntax
 	}
-	return resp.Int64(int64(c.Survey.LastToken()))
+	last, err := c.Survey.LastToken()
+	if err != nil {
+		return errStopping
+	}
+	return resp.Int64(int64(last))
 }
 
 // raiseAfterImport implements PHONON.RAISE-TOKENS token.

@@ -131,6 +131,7 @@ func TestStoppingLeaderKeepsItsStreams(t *testing.T) {
 		l := p.elect(0)
 		p.awaitStream(l)
 		p.pub.cfg.Tasks.Cancel()
+		p.pub.endCalls()
 		l.apply(published("nobody", 1))
 		l.apply(published("a", 1))
 		if took := l.awaitDelivery(); took > rtt || !p.sub.got("a") {

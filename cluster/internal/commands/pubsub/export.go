@@ -86,9 +86,12 @@ func (b *Broker) SetSubscribers(t redisproto.Topic, count int) {
 }
 
 // Announce sends the recorded subscriber counts to the other nodes. It waits until each node has acknowledged them or
-// has no lease left, which takes at most replyTimeout plus leaseDuration once this node has started.
-func (b *Broker) Announce(ctx context.Context) {
-	b.awaitStart(ctx)
+// has no lease left, which takes at most replyTimeout plus leaseDuration once this node has started. It returns
+// false if the node stops without having started, so that no subscription may be confirmed.
+func (b *Broker) Announce(ctx context.Context) (ok bool) {
+	if !b.awaitStart(ctx) {
+		return false
+	}
 	b.mu.RLock()
 	version := b.version
 	peers := b.members()
@@ -106,21 +109,31 @@ func (b *Broker) Announce(ctx context.Context) {
 		}
 		b.awaitPeer(ctx, p, version, deadline)
 	}
+	return true
 }
 
 // awaitStart delays the confirmation of new subscriptions, because no message can reach a node that has not started.
-func (b *Broker) awaitStart(ctx context.Context) {
+// It returns false if the node stops first.
+func (b *Broker) awaitStart(ctx context.Context) (ok bool) {
 	b.mu.RLock()
 	left, idle := b.startDeadline-b.cfg.Uptime(), b.local.empty()
 	b.mu.RUnlock()
 	if idle || left <= 0 {
-		return
+		return true
+	}
+	select {
+	case <-b.started: // decides even if the node is stopping too
+		return true
+	default:
 	}
 	select {
 	case <-b.started:
 	case <-time.After(left):
 	case <-ctx.Done():
+	case <-b.cfg.Tasks.Ctx.Done():
+		return false
 	}
+	return true
 }
 
 // awaitPeer waits until p has acknowledged version. After the deadline, it waits only for p's lease to expire.

@@ -29,9 +29,10 @@ const rtt = 60 * time.Millisecond
 // testNode is a broker without clients.
 type testNode struct {
 	*Broker
-	alive context.Context // like the replicas of a stopping node, it outlasts the tasks
-	crash func()
-	sent  atomic.Int64 // bytes written to outgoing connections
+	alive    context.Context // like the replicas of a stopping node, it outlasts the tasks
+	crash    func()
+	endCalls func()       // cancels the context of its RPCs
+	sent     atomic.Int64 // bytes written to outgoing connections
 
 	mu       sync.Mutex
 	received []string // the channels of the messages from other nodes
@@ -83,8 +84,10 @@ func (p *pair) start(name string) *testNode {
 	n.alive = ctx
 	running := new(tasks.Tasks)
 	running.Ctx, running.Cancel = context.WithCancel(ctx)
+	calls, endCalls := context.WithCancel(ctx)
+	n.endCalls = endCalls
 	peers := rpc.New(rpc.Config{
-		Self: name, Log: slog.New(slog.DiscardHandler), Replicas: noReplicas{},
+		Self: name, Ctx: calls, Log: slog.New(slog.DiscardHandler), Replicas: noReplicas{},
 		Links: dialer(func(ctx context.Context, to string) (net.Conn, error) {
 			c, err := host.Dial(ctx, to+":7379")
 			return countingConn{c, &n.sent}, err
@@ -169,7 +172,7 @@ func TestOnlyANewSubscriptionWaitsForTheStart(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		began := time.Now()
 		n := testNode{Broker: &Broker{
-			cfg:   Config{Uptime: func() time.Duration { return time.Since(began) }},
+			cfg:   Config{Tasks: &tasks.Tasks{Ctx: t.Context()}, Uptime: func() time.Duration { return time.Since(began) }},
 			local: newTable(),
 		}}
 		for _, step := range []struct {
@@ -265,6 +268,7 @@ func TestRestartedNodeHonorsEarlierLease(t *testing.T) {
 func TestStoppingNodeHonorsItsLease(t *testing.T) {
 	withPair(t, func(p *pair) {
 		p.sub.cfg.Tasks.Cancel()
+		p.sub.endCalls()
 		if took := p.sub.subscribe("news", 1); took > leaseDuration {
 			p.t.Errorf("the subscription took %v, want at most %v", took, leaseDuration)
 		}

@@ -135,7 +135,7 @@ func (b *Broker) serveUpdate(in []byte) ([]byte, error) {
 		return nil, err
 	}
 	if b.peer(u.node) == nil { // the node has just joined, and gets no messages until this one knows of it
-		ctx, cancel := context.WithTimeout(b.cfg.Tasks.Ctx, replyTimeout)
+		ctx, cancel := context.WithTimeout(b.cfg.Peers.Ctx, replyTimeout)
 		defer cancel()
 		if _, err := b.cfg.State.Refresh(ctx); err != nil {
 			return nil, err
@@ -148,7 +148,7 @@ func (b *Broker) serveUpdate(in []byte) ([]byte, error) {
 	// A node that has just started may have refused a dial. Delay its confirmation of a subscription until
 	// messages can be sent to it.
 	if delay := b.cfg.Peers.Peer(p.id).RedialDelay(); delay > 0 {
-		b.cfg.Tasks.Pause(delay, false)
+		tasks.Sleep(b.cfg.Peers.Ctx, delay)
 	}
 	b.noteReturn(p, u.seq == 0)
 	return nil, p.imported.apply(u)

@@ -190,7 +190,7 @@ func (o *Outbox) flush() (again bool) {
 		o.broker.deliver(stream{origin: o.origin, after: after, parts: parts})
 	}
 	o.mu.Lock()
-	// Not by p.ctx, which also ends when this node begins to stop: each reply would then cause a probe of every node.
+	// Not by p.ctx, which also ends when this node stops: each reply would then cause a probe of every node.
 	maps.DeleteFunc(t.destinations, func(p *peer, _ *destination) bool { return o.broker.peer(p.id) != p })
 	o.trim()
 	o.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 // peer is the Pub/Sub state of another node.
 type peer struct {
 	id       string
-	ctx      context.Context // canceled when the node is removed, or this one stops
+	ctx      context.Context // canceled when the node is removed, or this one has closed its clients
 	stop     context.CancelFunc
 	export   export   // this node's table, on its way to the peer
 	imported imported // the peer's table
@@ -51,7 +51,7 @@ func (b *Broker) startPeer(id string) *peer {
 		export:   export{wake: newSignal(), leaseEnd: b.priorLeaseEnd},
 		imported: imported{wake: newSignal()},
 	}
-	p.ctx, p.stop = context.WithCancel(b.cfg.Tasks.Ctx)
+	p.ctx, p.stop = context.WithCancel(b.cfg.Peers.Ctx)
 	for _, loop := range []func(*peer){b.exportLoop, b.leaseLoop} {
 		b.cfg.Tasks.Go(func() {
 			select {

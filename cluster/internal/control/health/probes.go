@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	// ErrStopping is returned by the probes once the node has been told to stop.
+	// ErrStopping is returned by the probes and [Survey.LastToken] once the node has been told to stop.
 	ErrStopping = errors.New("the node is stopping")
 	// ErrNoGroup is returned by a probe of a group that does not exist.
 	ErrNoGroup = errors.New("there is no such group")

@@ -298,8 +298,9 @@ func NodeWarnings(groups []GroupView) (list []string) {
 	return list
 }
 
-// LastToken returns the highest fencing token of any group that any reachable node has seen.
-func (s *Survey) LastToken() (last uint64) {
+// LastToken returns the highest fencing token of any group that any reachable node has seen. It returns
+// [ErrStopping] if this node has stopped waiting for their answers.
+func (s *Survey) LastToken() (last uint64, err error) {
 	for _, replicas := range s.Nodes() {
 		for _, r := range replicas {
 			if r.Group != placement.System { // skip the system group, which issues no fencing tokens
@@ -307,7 +308,10 @@ func (s *Survey) LastToken() (last uint64) {
 			}
 		}
 	}
-	return last
+	if s.Peers.Ctx.Err() != nil {
+		return 0, ErrStopping
+	}
+	return last, nil
 }
 
 // suspectedLeak is the number of sessions or cached scripts from which a memory warning names them.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"phonond/cluster/internal/control/health"
 	"phonond/cluster/internal/control/membership"
 	"phonond/cluster/internal/control/metadata"
 	"phonond/cluster/internal/control/migration"
@@ -125,6 +126,9 @@ func (m *Manager) recoverFrom(old *group.Group, plan func(fsm.State) (*system.Gr
 	var spec *system.Group
 	var dir string
 	facts, err := m.recoveryFacts(old.Name())
+	if errors.Is(err, health.ErrStopping) {
+		return err // the node recovers the group at its next start
+	}
 	if err == nil {
 		err = old.Recover(func(machine fsm.State) (to group.RecoveryTarget, err error) {
 			spec, to.Calls, err = plan(machine)
@@ -159,7 +163,9 @@ func (m *Manager) recoveryFacts(name string) (facts fsm.Recovery, err error) {
 	s := m.State.Load()
 	facts.Lossless = s.Group(name).Lossless
 	if !facts.Lossless {
-		facts.Known = m.Survey.LastToken()
+		if facts.Known, err = m.Survey.LastToken(); err != nil {
+			return facts, err
+		}
 	}
 	facts.Wall = time.Now().UnixMilli()
 	facts.Generation = s.Group(name).RecoveryGen

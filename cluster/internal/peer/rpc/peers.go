@@ -32,7 +32,7 @@ type Replica interface {
 // Config configures [Peers].
 type Config struct {
 	Self     string          // this node's id
-	Ctx      context.Context // canceled when this node stops
+	Ctx      context.Context // canceled once this node, as it stops, has answered its clients
 	Commands fsm.Table       // the commands of region groups
 	System   fsm.Table       // the commands of the system group
 	Replicas Replicas
