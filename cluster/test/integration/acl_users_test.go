@@ -60,8 +60,8 @@ func TestACLUserAppliesOnAllNodes(t *testing.T) {
 					t.Errorf("%s: %q: %v", node, step.args, v)
 				}
 			}
-			if v := bob.Do("LOCK.LIST", "0"); !strings.HasPrefix(v.Str, "NOPERM ") {
-				t.Errorf("%s: LOCK.LIST as bob = %v, want NOPERM", node, v)
+			if v := bob.Do("LOCK.STATS"); !strings.HasPrefix(v.Str, "NOPERM ") {
+				t.Errorf("%s: LOCK.STATS as bob = %v, want NOPERM", node, v)
 			}
 			if v := bob.Do("KEYS", "*"); len(v.Elems) != 1 || v.Elems[0].Str != "a" {
 				t.Errorf("%s: KEYS as bob = %v, want only a", node, v)
