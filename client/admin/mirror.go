@@ -56,7 +56,7 @@ func (a Admin) Mirror(ctx context.Context, region string) ([]MirrorStatus, error
 }
 
 // ResyncMirror starts a resync of a region's Redis: it compares all keys and sends them again. An empty region stands
-// for all regions.
+// for all regions. A mirror in the state refused gives up the keys that only its Redis has if its region is named.
 func (a Admin) ResyncMirror(ctx context.Context, region string) error {
 	_, err := a.conn.Read(ctx, mirrorArgs("RESYNC", region)...) // RESYNC is idempotent, so it is retried like a read
 	return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"phonond/client/admin"
@@ -36,7 +37,9 @@ var mirrorStatusHelp = topic{
 }
 
 var mirrorResyncHelp = topic{
-	summary:  "Compare all keys, and resend them",
+	summary: "Compare all keys, and resend them",
+	about: "Compare all keys, and delete or replace those in the Redis that differ from the cluster's. The Redis of " +
+		"a refused mirror may hold their only copy, so that takes its REGION and a confirmation, even in a script.",
 	examples: []string{"Repair a Redis that was modified", "phononctl mirror resync us-west-1"},
 }
 
@@ -55,12 +58,8 @@ func (a *app) mirror() *cobra.Command {
 	resync := &cobra.Command{Use: "resync [REGION]", Args: argCount(0, 1), Annotations: mutating}
 	yes := resync.Flags().Bool("yes", false, "skip the confirmation prompt")
 	resync.RunE = a.untimed(func(ctx context.Context, words []string) error {
-		if !*yes {
-			caveat := "A resync deletes or replaces the mirrored keys in the Redis that differ from the cluster's."
-			caveat += refusals(ctx, a, strings.Join(words, ""))
-			if err := a.caution(caveat, "Type yes to resync: "); err != nil {
-				return err
-			}
+		if err := a.confirmResync(ctx, strings.Join(words, ""), *yes); err != nil {
+			return err
 		}
 		return a.withTimeout(ctx, func(ctx context.Context) error { return region(mirrorResync)(ctx, words) })
 	})
@@ -77,22 +76,66 @@ func (a *app) mirror() *cobra.Command {
 	return withHelp(c, mirrorHelp)
 }
 
-// refusals lists the mirrors that refuse their Redis, whose keys a resync would give up. It is empty if the status is
-// not available, which the resync itself then reports.
-func refusals(ctx context.Context, a *app, region string) (text string) {
-	var list []admin.MirrorStatus
-	_ = a.withTimeout(ctx, func(ctx context.Context) (err error) {
-		list, err = a.client.Admin().Mirror(ctx, region)
+// confirmResync returns an error unless a resync may start. A working mirror holds only copies, so a script may resync
+// it unasked. The Redis of any other may hold data that exists nowhere else.
+func (a *app) confirmResync(ctx context.Context, region string, yes bool) error {
+	const (
+		caveat   = "A resync deletes or replaces the mirrored keys in the Redis that differ from the cluster's."
+		question = "Type yes to resync: "
+	)
+	stopped, err := a.stoppedMirrors(ctx, region)
+	if i := slices.IndexFunc(stopped, isRefused); i >= 0 && region == "" {
+		return fmt.Errorf("nothing was done, because the mirror of region %s is refused%s\nResync one region at a time",
+			stopped[i].Region, reason(stopped[i]))
+	}
+	switch {
+	case yes:
+		return nil
+	case region == "" || err == nil && len(stopped) == 0: // without a region, the nodes give nothing up
+		return a.caution(caveat, question)
+	case redis.HasErrorPrefix(err, "NOPERM"):
+		a.notify("%s\nThe Redis of region %s may hold their only copy. Its state is unknown: %v", caveat, region, err)
+	case err != nil:
 		return err
-	})
-	listed := map[string]bool{}
+	default:
+		a.notify("%s\n%s may hold their only copy. The mirror's state is %s%s",
+			caveat, describeTarget(stopped[0]), stopped[0].State, reason(stopped[0]))
+	}
+	return a.confirm(question)
+}
+
+func isRefused(s admin.MirrorStatus) bool { return s.State == "refused" }
+
+// stoppedMirrors returns a status for each region whose mirror is refused, or has not claimed its Redis yet.
+func (a *app) stoppedMirrors(ctx context.Context, region string) ([]admin.MirrorStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	list, err := a.client.Admin().Mirror(ctx, region)
+	var stopped []admin.MirrorStatus
 	for _, s := range list {
-		if s.State == "refused" && !listed[s.Region] {
-			listed[s.Region] = true
-			text += fmt.Sprintf("\nIt also applies to the mirror of region %s, which is refused%s", s.Region, reason(s))
+		switch i := slices.IndexFunc(stopped, func(o admin.MirrorStatus) bool { return o.Region == s.Region }); {
+		case i >= 0 && isRefused(s):
+			stopped[i] = s
+		case i < 0 && (isRefused(s) || s.Group != "" && s.Writer == ""):
+			stopped = append(stopped, s)
 		}
 	}
-	return text
+	return stopped, err
+}
+
+// describeTarget names a mirror's Redis at the start of a sentence.
+func describeTarget(s admin.MirrorStatus) string {
+	return strings.TrimSpace("The Redis "+cli.Sanitize(s.Target)) + " of region " + cli.Sanitize(s.Region)
+}
+
+// adviseOnMirrors tells after a restore which mirrors wait for the operator.
+func (a *app) adviseOnMirrors(ctx context.Context) {
+	stopped, _ := a.stoppedMirrors(ctx, "") // most clusters have no mirror, and a restore needs no permission to ask
+	for _, s := range stopped {
+		a.notify("phononctl: warning: a mirror is stopped. %s is unchanged, and may hold the only copy of the writes "+
+			"since the backup. Save the keys that you need, and then run \"phononctl mirror resync %s\", which deletes "+
+			"or replaces them", describeTarget(s), cli.Sanitize(s.Region))
+	}
 }
 
 var mirrorTable = table{

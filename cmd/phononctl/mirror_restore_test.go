@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"phonond/scripts/harness/proctest"
 )
@@ -102,6 +103,36 @@ func TestMirrorKeepsKeysDuringInPlaceRestore(t *testing.T) {
 	check()
 }
 
+func TestRestoreKeepsNewerKeysOfMirrorAndSaysSo(t *testing.T) {
+	t.Parallel()
+	target, file := proctest.RunRedis(t), filepath.Join(t.TempDir(), "backup")
+	old := startMirrored(t, target, "", "east")
+	old.ctl("backup", file)
+	callOK(t, old.RESP, "SET", "later.1", "7")
+	waitForCopy(t, target, 0, "later.1")
+	mustSucceed(t, old.cluster.Close())
+
+	c := startMirrored(t, target, "", "east")
+	c.awaitStatus("already mirrors")
+	expect(t, "", "--addr "+c.RESP+" restore "+file, exitOK,
+		"The Redis "+target+" of region east is unchanged", "phononctl mirror resync east")
+	c.awaitStatus("may hold the only copy")
+	callOK(t, c.RESP, "PHONON.MIRROR", "RESYNC") // it names no region, and so confirms nothing
+	asked := time.Now()
+	mustSucceed(t, proctest.Within(t.Context(), proctest.Timeout, func() error {
+		waited := time.Since(asked).Milliseconds()
+		v, err := proctest.Call(c.RESP, "PHONON.MIRROR", "STATUS")
+		if err != nil || v.Elems[0].Field("error_ms").Int >= waited {
+			return fmt.Errorf("the mirror has not tried again: %v", err)
+		}
+		if state := v.Elems[0].Field("state").Str; state != "refused" {
+			t.Errorf("the state is %s, want refused", state)
+		}
+		return nil
+	}))
+	waitForCopy(t, target, 0, "later.1")
+}
+
 //test:long
 func TestMirrorFollowsRestoreIntoNewCluster(t *testing.T) {
 	t.Parallel()
@@ -112,13 +143,16 @@ func TestMirrorFollowsRestoreIntoNewCluster(t *testing.T) {
 
 	practice := startMirrored(t, target, "", "east")
 	practice.ctl("restore", "--replace", "--save", "none", file)
-	practice.awaitStatus("has written to it since the restore")
+	practice.awaitStatus("may hold the only copy")
+	practice.ctl("mirror", "resync", "east", "--yes")
+	practice.awaitStatus("still writes to it")
 	first.ctl("mirror", "verify")
 	mustSucceed(t, first.cluster.Close())
 
 	practice.ctl("backup", file) // its cluster id is not the one in the mirror
 	last := startMirrored(t, target, "", "north", "south")
 	last.ctl("restore", file)
+	last.ctl("mirror", "resync", "north", "--yes")
 	last.ctl("mirror", "verify")
 	check()
 	callOK(t, last.RESP, "SET", "new.1", "7")

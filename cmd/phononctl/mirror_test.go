@@ -44,6 +44,35 @@ func TestMirrorOutputMatchesGoldenFiles(t *testing.T) {
 	}
 }
 
+func TestResyncOfRefusedMirrorNeedsItsRegionAndAConfirmation(t *testing.T) {
+	refused := l{m{
+		"region", "east", "node", "a", "group", "east", "target", "10.0.0.5:6379", "state", "refused", "error", "newer values",
+	}}
+	for _, tt := range []struct {
+		status      any
+		stdin, args string
+		code        int
+		says        string
+	}{
+		{refused, "", "--yes", exitFailed, "region east is refused: newer values"},
+		{refused, "", "east", exitUsage, "The Redis 10.0.0.5:6379 of region east may hold their only copy"},
+		{refused, "no\n", "east", exitFailed, "nothing was changed"},
+		{refused, "yes\n", "east", exitOK, "Resync started"},
+		{refused, "", "east --yes", exitOK, "Resync started"},
+		{clienttest.Error("NOPERM no permissions"), "", "east", exitUsage, "state is unknown"},
+		{mirrors["PHONON.MIRROR STATUS"], "", "east", exitOK, "Resync started"},
+	} {
+		node := clienttest.Start(t, map[string]any{
+			"PHONON.MIRROR":             tt.status,
+			"PHONON.MIRROR RESYNC east": clienttest.Status("OK"),
+		})
+		expect(t, tt.stdin, "--addr "+node.Addr+" mirror resync "+tt.args, tt.code, tt.says)
+		if sent := strings.Contains(strings.Join(node.Received(), "\n"), "RESYNC"); sent != (tt.code == exitOK) {
+			t.Errorf("%s: the node received %q", tt.args, node.Received())
+		}
+	}
+}
+
 // verify fails if keys differ, if the comparison is incomplete, or if the mirror lags.
 func TestMirrorVerifyFailsOnDifferencesOrLag(t *testing.T) {
 	east := func(pairs ...any) l {

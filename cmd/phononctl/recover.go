@@ -185,6 +185,9 @@ func describeRemains(left admin.Remains) (texts []string) {
 	texts = append(texts, fmt.Sprintf("Group %s would be recovered from replica %s. %s", left.Group, left.From, loss))
 	if left.Group != "system" {
 		texts = append(texts, locks)
+		if !left.Lossless {
+			texts = append(texts, "A mirror's Redis may hold the only copy of those writes, and will lose them: dump it first.")
+		}
 	}
 	if left.Shortage != "" {
 		texts = append(texts, "Some nodes cannot hold a replica of the group ("+left.Shortage+"). "+

@@ -44,7 +44,10 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 		{
 			args:     "b --dry-run",
 			code:     exitOK,
-			wantText: []string{"Clients lose the locks", "Recover the group system first: phononctl recover system"},
+			wantText: []string{
+				"Clients lose the locks", "mirror's Redis may hold the only copy",
+				"Recover the group system first: phononctl recover system",
+			},
 		},
 		{args: "b --yes", code: exitFailed, wantText: []string{"nothing was changed: recover the group system first"}},
 		{args: "system --yes", code: exitOK, wantText: []string{"Group system has a leader again.", "Still without a leader: b."}, does: true},

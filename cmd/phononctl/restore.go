@@ -104,6 +104,7 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 		return err
 	}
 
+	defer a.adviseOnMirrors(ctx)
 	defer a.warnAbout(r.Header)
 	defer a.listSkipped(r.Applied)
 	return a.out.view(r, nil, func() [][]string {
@@ -177,6 +178,9 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 
 	switch {
 	case err == nil:
+		if !o.dryRun && o.prefix == "" {
+			defer a.adviseOnMirrors(ctx)
+		}
 		return a.replaced(r, o)
 	case errors.Is(err, backup.ErrRecovered):
 		return err

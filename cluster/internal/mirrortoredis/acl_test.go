@@ -55,7 +55,7 @@ func TestDocumentedACLUserHasSufficientPermissions(t *testing.T) {
 		r.follow(0)
 	}
 	expectEqual(t, r, addr, "live:")
-	m.Resync() // a full resync makes the mirror SCAN the target Redis
+	m.Resync(true) // a full resync makes the mirror SCAN the target Redis
 	expectEqual(t, r, addr, "live:")
 	verified(t, m)
 

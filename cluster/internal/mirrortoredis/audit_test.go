@@ -226,30 +226,55 @@ func TestTargetAheadOfClusterIsResynced(t *testing.T) {
 		n.c.term++
 		n.c.ahead = time.Hour.Milliseconds()
 		n.c.do(0, "SET", "k.0", "2")
-		n = n.restartWith(Target{})
-		await(t, "the state refused", func() bool {
+		return n.restartWith(Target{})
+	}
+	expectRefusalUntilConfirmed := func(n *mirrored) {
+		await(n.t, "the state refused", func() bool {
+			if n.redis.do(0, "GET", "k.0") != "1" || n.redis.do(0, "EXISTS", "lost.0") != int64(1) {
+				n.t.Fatal("the mirror has written without a confirmation")
+			}
 			s := n.Status()[0]
 			return s.State == Refused && strings.Contains(s.Error, "newer values")
 		})
-		if n.redis.do(0, "EXISTS", "lost.0") != int64(1) {
-			t.Fatal("the mirror has deleted a key without a confirmation")
-		}
-		return n
+		n.Resync(true)
+		await(n.t, "the resync", func() bool { return n.Status()[0].Resyncs > 0 })
+		n.expectComplete()
 	}
 	t.Run("on request", func(t *testing.T) {
 		t.Parallel()
-		n := rollBack(t)
-		n.Resync()
-		n.expectComplete()
+		expectRefusalUntilConfirmed(rollBack(t))
 	})
-	t.Run("once the cluster has passed it", func(t *testing.T) {
+	t.Run("not because the cluster has passed it", func(t *testing.T) {
 		t.Parallel()
 		n := rollBack(t)
+		await(t, "the first look at the cursor", func() bool {
+			return n.redis.do(0, "HGET", n.cursorKey("east"), "epoch") != "1" || n.Status()[0].State == Refused
+		})
 		for i := range 20 {
 			write(n.replica, "SET", fmt.Sprint("new.", i), "1")
 		}
-		n.expectComplete()
+		n = n.restartWith(Target{})
+		n.Resync(false)
+		expectRefusalUntilConfirmed(n)
 	})
+}
+
+// A standby is always a little behind. If the writer's clock is late, that must not look like a rollback.
+func TestLateClockOfWriterIsNoRollback(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.ahead = time.Hour.Milliseconds()
+	for i := range 10 {
+		c.do(0, "SET", fmt.Sprint("k.", i), "1")
+	}
+	writer := startMirrored(c, "a", newSharedRedis(t), Target{})
+	await(t, "the first copy", func() bool { return writer.Status()[0].State == OK })
+	writer.Close()
+
+	m, r := c.startAt("b", writer.cfg.Target, 5)
+	await(t, "the standby to see that it is behind", func() bool { return !m.all()[0].published.load().unattended.IsZero() })
+	r.follow(0)
+	await(t, "the takeover", func() bool { s := m.Status()[0]; return s.Role == Writer && s.State == OK })
 }
 
 func TestStandbyReportsThatTargetRejectsWriter(t *testing.T) {

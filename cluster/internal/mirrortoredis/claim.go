@@ -32,7 +32,6 @@ func (c *copier) claim(ctx context.Context) error {
 		c.published.update(func(n *storedStatus) {
 			n.role = Standby
 			n.writer = ""
-			n.target = c.conn.addr
 		})
 	}
 	return err

@@ -14,7 +14,7 @@ func TestFailoverToUnrelatedMasterNeedsConfirmation(t *testing.T) {
 	other.addForeign(0, "cart.1")
 	n := startMirrored(filledCluster(t), "a", first, Target{Addresses: []string{first.Addr, other.Addr}})
 	n.expectComplete()
-	n.Resync() // a confirmation for the first server must not apply to the other
+	n.Resync(true) // a confirmation for the first server must not apply to the other
 	_ = first.Kill()
 	n.redis = other
 	n.expectRefusalOf(0, "cart.1")
@@ -35,7 +35,7 @@ func TestConfirmationDoesNotOutliveServerAtSameAddress(t *testing.T) {
 
 	_ = s.Kill()
 	n.expectState(Unreachable, "")
-	n.Resync()
+	n.Resync(true)
 	if err := s.Start(t.Context(), flags...); err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func TestRestoredClusterInheritsOnlyItsPredecessorsScope(t *testing.T) {
 
 	s := startSuccessor(t, redis.Addr, "c2", "east")
 	s.follow(0)
-	s.completeRestore(fromC1)
+	s.confirmRestore(fromC1)
 	(&mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: redis}).expectRefusalOf(1, "cart.1")
 }
 
@@ -196,7 +196,7 @@ func TestDatabaseSwappedIntoScopeNeedsConfirmation(t *testing.T) {
 	n.expectState(Refused, "to be its own")
 	s.copies()
 
-	n.Resync()
+	n.Resync(true)
 	delete(s.foreign, dbKey{db: 1, key: "cart.1"})
 	n.expectComplete()
 }

@@ -105,7 +105,8 @@ func (c *copier) nextCursor() cursor {
 	// Standby nodes judge from the cursor's fields epoch and seen whether the writer's replica is up to date,
 	// so reread both for every transaction, even in the middle of a large value.
 	var epoch, seen uint64
-	c.source.View(func(m fsm.State) { epoch, seen = m.Epoch(), m.StateVersion() })
+	var wall int64
+	c.source.View(func(m fsm.State) { epoch, seen, wall = m.Epoch(), m.StateVersion(), m.Clock()+m.Offset() })
 	if epoch != c.progress.epoch {
 		at = position{} // reset the position: the data being sent is from the previous epoch
 	}
@@ -126,7 +127,7 @@ func (c *copier) nextCursor() cursor {
 		changed:    last.changed,
 		basis:      c.progress.ownership.basis,
 		origin:     c.mirror.cfg.Layout.Restored().Origin,
-		time:       timestamp(),
+		time:       strconv.FormatInt(max(time.Now().UnixMilli(), wall), 10),
 		scope:      c.conn.scope,
 		server:     c.progress.server.String(),
 	}

@@ -40,7 +40,7 @@ type copier struct {
 	stopped chan struct{}      // closed when run has returned
 
 	resync atomic.Bool   // a full resync was requested and has not started
-	force  atomic.Bool   // a resync was requested while the target refused a restored cluster: see inherit
+	force  atomic.Bool   // an operator has given up the target's newer writes: see inherit and standBy
 	woken  chan struct{} // signalled when a resync is requested
 	// confirmed is the identity of the server whose keys an operator has given up, or "".
 	confirmed guarded[string]
@@ -148,7 +148,10 @@ func (c *copier) serve(ctx context.Context) error {
 func (c *copier) use(conn *connection) {
 	c.conn = conn
 	c.rememberProof()
-	c.published.update(func(n *storedStatus) { n.identity = conn.identity() })
+	c.published.update(func(n *storedStatus) {
+		n.target = conn.addr
+		n.identity = conn.identity()
+	})
 }
 
 // database maps a cluster database to the target's. It returns false if the database is not copied or is
@@ -174,6 +177,7 @@ func (c *copier) copy(ctx context.Context) error {
 	if err := c.claim(ctx); err != nil {
 		return err
 	}
+	c.force.Store(false)
 	c.resume()
 	// Only a step that has succeeded ends an error, or shows that the copy is complete: see noteSuccess.
 	c.published.update(func(n *storedStatus) {
@@ -181,7 +185,6 @@ func (c *copier) copy(ctx context.Context) error {
 			n.state = Resync
 		}
 		n.role = Writer
-		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer
 	})
 

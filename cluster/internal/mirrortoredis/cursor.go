@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -45,6 +46,9 @@ type cursor struct {
 // firstGeneration is the value of cursor.generation for a group that never had a disaster recovery.
 const firstGeneration = "0"
 
+// lostEpoch is the epoch of a cursor whose history the group has lost. No replica reaches it, so none writes.
+const lostEpoch = math.MaxUint64
+
 // cursorKey goes between the target's prefix and the group name in a cursor's key.
 const cursorKey = "phonond:mirror:"
 
@@ -63,7 +67,7 @@ var errCursor = errors.New("is not a mirror cursor")
 // exists reports whether the target has a cursor.
 func (c cursor) exists() bool { return c.cluster != "" }
 
-// timestamp returns the current value for cursor.time.
+// timestamp returns this node's time, in the form of cursor.time.
 func timestamp() string { return strconv.FormatInt(time.Now().UnixMilli(), 10) }
 
 // writtenAt returns the Unix time in ms at which the cursor was written, or 0 if that is unknown.

@@ -47,7 +47,8 @@
 //
 //   - cluster: the cluster id; another cluster refuses to write, unless it takes over after a restore
 //   - epoch, version, index: the state up to which all changes are copied; "version" is 0 during a resync. While the
-//     field "choice" is empty, a replica that has not applied entry "index" does not write
+//     field "choice" is empty, a replica that has not applied entry "index" does not write. An "epoch" of 2^64-1 means
+//     that the group was rolled back, and no node writes until an operator confirms
 //   - seen: the newest state version from which any key was copied; a node with an older state does not write
 //   - offset: the wall time minus the cluster clock, used for expiry times
 //   - writer: the copying node, or empty
@@ -60,7 +61,7 @@
 //   - basis: checksum of this cursor's "ownership" and of the other groups' "life", "ownership" and "changed", as they
 //     were when the last resync began; a change in any of them triggers another resync
 //   - origin: the id of the first cluster in the chain of restores (ADR 48); empty without a restore
-//   - time: the writer's Unix time in ms
+//   - time: the writer's Unix time in ms, or that of its replica's last entry if that is later
 //   - scope: what the cluster owns under the prefix, as a JSON object with the lists "databases" (of the target),
 //     "include" and "exclude"
 //   - server: the target's run id, its calls of FLUSHALL, FLUSHDB and SWAPDB, and its evictions, separated by spaces, as

@@ -263,7 +263,7 @@ func TestMirrorDoesNotOverwriteExistingRedisKeysUntilResyncIsRequested(t *testin
 	if n := target.DBSize(t.Context()).Val(); n != 1 {
 		t.Errorf("DBSIZE = %d, want 1", n)
 	}
-	m.Resync()
+	m.Resync(true)
 	expectEqual(t, r, addr, "")
 }
 
@@ -351,7 +351,7 @@ func TestVerifyReportsEachKindOfDifference(t *testing.T) {
 	if v := verifyGroups(t, m)[0]; v.Missing != 1 || v.Different != 1 || v.TTL != 2 || v.Extra != 1 || len(v.Examples) != 5 {
 		t.Errorf("comparison = %+v, want 1 missing, 1 different, 2 TTL and 1 extra", v)
 	}
-	m.Resync()
+	m.Resync(true)
 	await(t, "the resync", func() bool { return target.Exists(ctx, "extra.1").Val() == 0 && target.Exists(ctx, "k.1").Val() == 1 })
 	await(t, "the resync to finish", func() bool { s := m.Status()[0]; return s.State == OK })
 	if v := verifyGroups(t, m)[0]; !v.Equal() {

@@ -55,7 +55,7 @@ func TestStandbyIgnoresResyncRequest(t *testing.T) {
 	await(t, "the first node to copy", func() bool { return first.Status()[0].Role == Writer })
 	second, _ := c.start("b", Target{Addresses: []string{addr}})
 	await(t, "the second node to stand by", func() bool { return second.Status()[0].Writer == "a" })
-	second.Resync()
+	second.Resync(true)
 	if second.all()[0].resync.Load() {
 		t.Error("the standby node kept the resync request")
 	}

@@ -140,10 +140,9 @@ type Mirror interface {
 	Status() (list []Status)
 	// Resync requests a full resync of each group for which this node is the writer, or sees no writer.
 	//
-	// It also permits the mirror to replace and delete keys that it cannot show to be its own, but only in the server
-	// that it has last connected to. And it permits a restored cluster to take over a target that it would not take over
-	// unasked.
-	Resync()
+	// With confirm, the operator gives up what a refused mirror would destroy: keys that it cannot show to be its own,
+	// but only in the server that it has last connected to, or else the writes that a restore or rollback has lost.
+	Resync(confirm bool)
 	// Verify starts a read-only, key-by-key comparison of the target with the cluster, for each group that this
 	// node writes or that has no writer. A comparison that is already running continues. [Mirror.Verified] returns
 	// the results.
@@ -268,15 +267,19 @@ func (m *mirror) Status() (list []Status) {
 	return list
 }
 
-func (m *mirror) Resync() {
+func (m *mirror) Resync(confirm bool) {
 	for _, c := range m.all() {
-		if c.isWriterOrVacant() {
-			restored := m.cfg.Layout.Restored() != Restore{}
-			c.force.Store(restored && c.status().State == Refused)
-			c.confirmed.store(c.published.load().identity)
-			c.resync.Store(true)
-			tasks.Wake(c.woken)
+		if !c.isWriterOrVacant() {
+			continue
 		}
+		if confirm {
+			n := c.published.load()
+			wentBack := n.diverged || m.cfg.Layout.Restored() != Restore{}
+			c.force.Store(wentBack && c.status().State == Refused)
+			c.confirmed.store(n.identity)
+		}
+		c.resync.Store(true)
+		tasks.Wake(c.woken)
 	}
 }
 

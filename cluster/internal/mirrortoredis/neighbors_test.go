@@ -48,7 +48,7 @@ func TestMirrorLeavesKeysUnderLongerPrefixAlone(t *testing.T) {
 
 			s.do(1, "SET", "stale.1", "1")
 			before := outer.Status()[0].Resyncs
-			outer.Resync()
+			outer.Resync(true)
 			outer.awaitResyncs(before)
 			want := outer.wanted()
 			maps.Copy(want, inner.wanted())
@@ -71,7 +71,7 @@ func TestSecondClusterWithSamePrefixIsRefusedIfScopesOverlap(t *testing.T) {
 			n := newMirrored(t)
 			rival := startOtherCluster(n.redis, "north", target)
 			rival.expectState(Refused, "cluster c1 already mirrors")
-			rival.Resync()
+			rival.Resync(true)
 			rival.expectState(Refused, "cluster c1 already mirrors")
 			n.expectComplete()
 		})
@@ -123,7 +123,7 @@ func TestResyncDeletesMoreKeysThanItCollectsAtOnce(t *testing.T) {
 		n.redis.do(1, "EVAL", fmt.Sprintf("for i = %d, %d do redis.call('SET', 'stale.' .. i, 1) end", first, last), 0)
 	}
 	before := n.Status()[0].Resyncs
-	n.Resync()
+	n.Resync(true)
 	n.awaitResyncs(before)
 	n.expectComplete()
 }
@@ -152,7 +152,7 @@ func TestCursorThatPredecessorLeftInAnotherDatabaseIsNoRival(t *testing.T) {
 	n.redis.do(0, "COPY", n.cursorKey("east"), n.cursorKey("east"), "DB", 1)
 	s := startSuccessor(t, n.redis.Addr, "c2", "east")
 	s.follow(0)
-	s.completeRestore(fromC1)
+	s.confirmRestore(fromC1)
 	restored := &mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: n.redis}
 	restored.expectComplete()
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // compareReplica compares the local replica with the writer's replica as of its last update of the target. If
-// the local replica is behind, this node must not write. If it is ahead, it has entries that the writer did not
+// the local replica is behind or has diverged, this node must not write. If it is ahead, it has entries that the writer did not
 // have.
 //
 // It also drops the changes that the target already has from the change list.
@@ -54,7 +54,7 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			more = sameGeneration(at.generation, mine.generation) && at.epoch == m.Epoch() && c.changes.Done(at.version)
 		})
 	}
-	return behind, ahead
+	return behind || c.diverged, ahead
 }
 
 // maxClockSkew is the difference between the nodes' clocks that hasDiverged tolerates, in ms.
@@ -62,8 +62,11 @@ const maxClockSkew = 1000
 
 // hasDiverged reports whether the target holds changes that the group has lost, as when the data directories of all its
 // nodes were rolled back. The replica is then behind the cursor, although its last entry, of Unix time wall, is younger.
-// A wrong clock can cost a needless resync, but lets no node write older values.
+// The cursor is never older than its writer's last entry, so a writer's wrong clock does not look like a rollback.
 func (c *copier) hasDiverged(at, mine cursor, wall int64) bool {
+	if at.epoch == lostEpoch {
+		return true
+	}
 	younger := at.writtenAt() != 0 && wall > at.writtenAt()+maxClockSkew
 	return younger && sameGeneration(at.generation, mine.generation) && c.later(at, mine)
 }

@@ -45,7 +45,7 @@ func TestReadersMissNoKeyDuringInPlaceRestore(t *testing.T) {
 			r.awaitValue("stays.1", "2")
 			write(r.east, "SET", "stays.1", "1")
 		}},
-		{"resync", "", func(r *region) { r.mirror.Resync() }},
+		{"resync", "", func(r *region) { r.mirror.Resync(true) }},
 		{"new writer", "", func(r *region) {
 			next := r.east.c.newReplica(r.mirror)
 			next.install(r.east)

@@ -161,7 +161,7 @@ func (n *mirrored) expectRefusalOf(db int, key string) {
 	n.t.Helper()
 	n.expectState(Refused, key)
 	n.redis.copies()
-	n.Resync()
+	n.Resync(true)
 	delete(n.redis.foreign, dbKey{db: db, key: key})
 	n.expectComplete()
 }

@@ -345,7 +345,6 @@ func (c *copier) noteSuccess(role Role) {
 		n.sweeps = sweeps
 		n.role = role
 		n.state = state
-		n.target = c.conn.addr
 		n.writer = c.conn.cursor.writer
 		if role == Standby && state != OK && state != Resync {
 			n.err = "see the status of the writer, " + n.writer

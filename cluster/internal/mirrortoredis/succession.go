@@ -15,8 +15,8 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// A cluster that was restored from another cluster's backup inherits the target from its predecessor, provided that
-// the predecessor has stopped writing (ADR 48).
+// A cluster that was restored from another cluster's backup inherits the target from its predecessor once an operator
+// has confirmed it, and the predecessor has stopped writing (ADR 48).
 
 // predecessorTimeout is how long a predecessor's cursors must stand still. A live writer is back sooner after an
 // outage of the target, even if its connection hangs.
@@ -26,7 +26,6 @@ const predecessorTimeout = replyTimeout + maxRetryDelay + takeoverTimeout
 type Restore struct {
 	Cluster string // id of the backup's cluster
 	Origin  string // id of the first cluster in the chain of restores
-	Partial bool   // the backup lacked some groups
 	TimeMs  int64  // when the restore completed, in Unix ms
 }
 
@@ -36,8 +35,8 @@ type succession struct {
 	refusal error // nil if there was no predecessor
 }
 
-// inherit takes the target over from a predecessor, if there is one. A refusal stands until an operator requests a
-// resync, so that a practice cluster does not seize the target when the live cluster has an outage.
+// inherit takes the target over from a predecessor, if there is one. That takes an operator's confirmation: the target
+// may hold the only copy of the writes since the backup, or belong to a live cluster that has an outage.
 func (c *copier) inherit(ctx context.Context) error {
 	r := c.mirror.cfg.Layout.Restored()
 	at := c.conn.cursor
@@ -69,6 +68,9 @@ func (c *copier) inherit(ctx context.Context) error {
 	began := time.Now()
 	for {
 		predecessor, refusal := c.checkPredecessor(r, first, now, forced)
+		if predecessor != "" {
+			c.confirmed.store("") // the operator gives up the predecessor's keys, and has not been told of any others
+		}
 		if predecessor == "" || refusal != nil {
 			c.succession = succession{restore: r, refusal: refusal}
 			return cmp.Or(refusal, c.conn.watch(ctx))
@@ -76,6 +78,7 @@ func (c *copier) inherit(ctx context.Context) error {
 		if time.Since(began) >= c.mirror.predecessorTimeout {
 			err := c.replaceCursors(ctx, r, now)
 			if err == nil {
+				c.succession = succession{}
 				c.log.Info("took the mirror over after a restore",
 					"target", c.conn.addr, "previous_cluster", predecessor)
 				return c.conn.watch(ctx)
@@ -111,19 +114,21 @@ func (m *mirror) isPredecessor(at cursor, r Restore) bool {
 // checkPredecessor compares two readings of the cursors. It returns the id of a predecessor, "" if there is none,
 // and an error if the target must be left to it.
 func (c *copier) checkPredecessor(r Restore, first, now map[string]cursor, forced bool) (id string, refusal error) {
+	resync := c.mirror.cfg.Target.resyncCommand()
 	for group, at := range now {
 		if !c.mirror.isPredecessor(at, r) {
 			continue
 		}
 		id = at.cluster
-		if at != first[group] || at.writtenAt() > r.TimeMs && !forced {
-			return id, fmt.Errorf("%w: cluster %s has written to it since the restore: to take it over, stop that cluster and run %q",
-				errRefused, id, c.mirror.cfg.Target.resyncCommand())
+		switch {
+		case !forced:
+			return id, fmt.Errorf("%w: %s mirrors cluster %s, and may hold the only copy of writes that the restored backup lacks: "+
+				"stop that cluster, save the keys that you need, and then run %q, which deletes or replaces them",
+				errRefused, c.conn.addr, id, resync)
+		case at != first[group]:
+			return id, fmt.Errorf("%w: cluster %s still writes to it: to take it over, stop that cluster and run %q",
+				errRefused, id, resync)
 		}
-	}
-	if id != "" && r.Partial && !forced {
-		return id, fmt.Errorf("%w: the restored backup is partial, so it may hold the only copy of some keys: save them, "+
-			"and then run %q, which deletes those that the cluster lacks", errRefused, c.mirror.cfg.Target.resyncCommand())
 	}
 	return id, nil
 }

@@ -35,6 +35,15 @@ func (s successor) completeRestore(r Restore) {
 	s.layout.restored.Store(&r)
 }
 
+// confirmRestore completes a restore, and confirms the takeover once the mirror asks for that.
+func (s successor) confirmRestore(r Restore) {
+	s.completeRestore(r)
+	s.awaitState(Refused, onlyCopy)
+	s.Resync(true)
+}
+
+const onlyCopy = "may hold the only copy"
+
 // awaitState waits for a new error with the given state and text.
 func (s successor) awaitState(state State, text string) {
 	s.c.t.Helper()
@@ -63,7 +72,7 @@ func TestRestoredClusterInheritsTargetOnceItsReplicaIsComplete(t *testing.T) {
 	r.target.HDel(t.Context(), cursorKey+"east", "time", "origin") // as older releases write it
 	s := startSuccessor(t, r.addr, "c2", "north")
 	r.target.ConfigSet(t.Context(), "maxmemory", "1")
-	s.completeRestore(fromC1)
+	s.confirmRestore(fromC1)
 	s.awaitState(Stale, "has to catch up")
 	r.expectUntouched()
 	r.target.ConfigSet(t.Context(), "maxmemory", "0")
@@ -84,7 +93,7 @@ func TestSecondRestoreOfSameBackupInheritsTarget(t *testing.T) {
 	r.mirror.Close()
 	for _, id := range []string{"c2", "c3"} {
 		s := startSuccessor(t, r.addr, id, "east")
-		s.completeRestore(fromC1)
+		s.confirmRestore(fromC1)
 		expectEqual(t, s.replica, r.addr, "")
 		s.Close()
 	}
@@ -93,39 +102,45 @@ func TestSecondRestoreOfSameBackupInheritsTarget(t *testing.T) {
 //test:long
 func TestPracticeRestoreLeavesTargetToLiveCluster(t *testing.T) {
 	t.Parallel()
-	const refusal = "has written to it since the restore"
 	r := newRegion(t)
 	s := startSuccessor(t, r.addr, "c2", "north")
 	s.predecessorTimeout = predecessorTimeout
 	s.follow(0)
-	s.completeRestore(fromC1)
-	s.awaitState(Refused, refusal)
-	s.Resync()
-	s.awaitState(Refused, refusal)
+	s.confirmRestore(fromC1)
+	s.awaitState(Refused, "still writes to it")
 
 	// The live cluster has an outage, during which the practice cluster restarts.
 	r.mirror.Close()
 	s.Close()
 	restarted := startSuccessor(t, r.addr, "c2", "north")
 	restarted.layout.restored.Store(s.layout.restored.Load())
-	restarted.awaitState(Refused, refusal)
+	restarted.awaitState(Refused, onlyCopy)
 	r.expectUntouched()
 
-	restarted.Resync()
+	restarted.Resync(true)
 	expectEqual(t, restarted.replica, r.addr, "")
 }
 
-func TestPartialRestoreLeavesTargetAloneUntilResync(t *testing.T) {
+func TestRestoreLeavesTargetAloneUntilConfirmed(t *testing.T) {
 	t.Parallel()
 	r := newRegion(t)
 	r.mirror.Close()
 	s := startSuccessor(t, r.addr, "c2", "east")
-	s.Resync() // a request from before the restore does not count
+	s.Resync(true) // a confirmation from before the restore does not count
 	s.follow(0)
-	s.completeRestore(Restore{Cluster: "c1", Origin: "c1", Partial: true})
-	s.awaitState(Refused, "backup is partial")
+	s.completeRestore(fromC1)
+	s.awaitState(Refused, r.addr+" mirrors cluster c1, and "+onlyCopy)
+	s.Resync(false)
+	for range 2 { // the first attempt may have begun before the request
+		s.awaitState(Refused, onlyCopy)
+	}
 	r.expectUntouched()
-	s.Resync()
+	s.Resync(true)
+	expectEqual(t, s.replica, r.addr, "")
+
+	// The refusal is forgotten, and does not keep the mirror from a server that has restarted empty.
+	r.target.FlushAll(t.Context())
+	r.target.ClientKillByFilter(t.Context(), "TYPE", "normal")
 	expectEqual(t, s.replica, r.addr, "")
 }
 
@@ -156,7 +171,7 @@ func TestResyncBeforeRestoreLeavesTargetAlone(t *testing.T) {
 	r := newRegion(t)
 	r.mirror.Close()
 	s := startSuccessor(t, r.addr, "c2", "north")
-	s.Resync()
+	s.Resync(true)
 	for range 2 { // the first attempt may have begun before the request
 		s.awaitState(Refused, "")
 	}

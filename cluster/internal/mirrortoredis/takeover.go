@@ -37,7 +37,12 @@ func (c *copier) standBy(ctx context.Context) error {
 			last = conn.cursor
 			since = time.Now()
 		}
-		stuck := behind && c.diverged && time.Since(since) >= takeoverTimeout
+		stuck := c.diverged && time.Since(since) >= takeoverTimeout
+		if stuck || c.diverged && (conn.cursor.writer == "" || conn.cursor.writer == c.mirror.cfg.Node) {
+			if err := c.markDiverged(ctx); err != nil {
+				return err
+			}
+		}
 		c.published.update(func(n *storedStatus) {
 			n.unattended = time.Time{}
 			if behind {
@@ -47,7 +52,7 @@ func (c *copier) standBy(ctx context.Context) error {
 		})
 
 		switch {
-		case stuck && c.resync.Load():
+		case stuck && c.force.Load():
 			return c.takeOver(ctx)
 		case behind: // writing would replace the target's values with older ones
 		case c.isNamedWriter():
@@ -71,6 +76,17 @@ func (c *copier) standBy(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// markDiverged records in the cursor that the group has lost changes that the target holds. Otherwise nothing would show
+// that to another node, or after a restart, once the group has made as many changes as it lost.
+func (c *copier) markDiverged(ctx context.Context) error {
+	at := c.conn.cursor
+	if !at.exists() || at.epoch == lostEpoch {
+		return nil
+	}
+	at.epoch = lostEpoch
+	return c.conn.commitCursor(ctx, at)
 }
 
 // isNamedWriter reports whether this node may go on copying from the cursor without a takeover.

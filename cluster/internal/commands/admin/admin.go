@@ -191,7 +191,8 @@ func (c *Commands) All() []redisproto.Command {
 				"Returns the mirror role, state and lag of each group on each node.",
 				c.showMirrors).Unaudited(),
 			forViewer("phonon.mirror|resync", -2, "O(N)", "[region]",
-				"Starts a full resync of the region's Redis, which copies missing keys and overwrites keys changed by other clients.",
+				"Starts a full resync of the region's Redis, which copies missing keys and overwrites keys changed by other clients. "+
+					"With region, a refused mirror also gives up the keys that only its Redis has.",
 				c.resyncMirrors).ShowArgs(),
 			forViewer("phonon.mirror|verify", -2, "O(N)", "[region]",
 				"Starts a key-by-key comparison of the region's Redis with the cluster, unless one is running.",

@@ -38,7 +38,7 @@ func (c *Commands) handleMirror(q mirrorRequest) mirrorReply {
 	if !q.Moved && (q.Region == "" || q.Region == c.Region) {
 		switch q.Do {
 		case "resync":
-			m.Resync()
+			m.Resync(q.Region != "") // only a request that names the region gives up its Redis's data
 		case "verify":
 			m.Verify()
 		}

@@ -38,7 +38,7 @@ func (l mirrorLayout) Migrated() bool          { return l.state.Load().LastMigra
 
 func (l mirrorLayout) Restored() mirrortoredis.Restore {
 	r := metadata.LastRestored(l.state.Load())
-	return mirrortoredis.Restore{Cluster: r.Cluster, Origin: r.Origin, Partial: r.Partial, TimeMs: r.TimeMs}
+	return mirrortoredis.Restore{Cluster: r.Cluster, Origin: r.Origin, TimeMs: r.TimeMs}
 }
 
 func (l mirrorLayout) RestoredAt(group string) (epoch, index uint64) {

@@ -242,7 +242,18 @@ func (d *drill) checkService(ctx context.Context) error {
 }
 
 func (d *drill) checkMirrors(ctx context.Context) error {
-	err := d.expect(ctx, asBilling("MSET billing:east:new a billing:west:new b"), true, "OK")
+	var err error
+	for region, port := range mirrorPorts {
+		err = errors.Join(err,
+			d.eventually(ctx, phononctl+"-o wide mirror status "+region+" | grep -q 'may hold the only copy'", is("")),
+			d.hasAllKeys(ctx, fmt.Sprint("redis-cli -p ", port)),
+			d.expect(ctx, phononctl+"mirror resync --yes "+region, true, "Resync started"))
+	}
+	if err := passed("the mirrors keep their keys until the takeover is confirmed", err); err != nil {
+		return err
+	}
+
+	err = d.expect(ctx, asBilling("MSET billing:east:new a billing:west:new b"), true, "OK")
 	for _, port := range mirrorPorts {
 		cli := fmt.Sprint("redis-cli -p ", port)
 		err = errors.Join(
