@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -344,4 +345,60 @@ func TestLockedCommandGetsTerminalInputAndSignals(t *testing.T) {
 	term.expect(`three\r\n`)
 	term.send("four\n")
 	term.expect(`got four\r\n`)
+}
+
+func TestLockStartsItsCommandAsExecvpDoes(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	for name, file := range map[string]struct {
+		text string
+		mode os.FileMode
+	}{
+		"plain":        {`exit "$1"`, 0o700},
+		"bin/job":      {"#!/bin/sh\nexit \"$1\"", 0o700},
+		"bin/bare":     {`exit "$1"`, 0o700},
+		"denied/job":   {"exit 1", 0o600},
+		"denied/other": {"exit 1", 0o600},
+	} {
+		path := filepath.Join(r.dir, name)
+		mustSucceed(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		// A child writes the file. A descriptor in this process could leak into a fork, and make the file busy.
+		write := exec.Command("sh", "-c", `printf '%s\n' "$1" >"$0"`, path, file.text)
+		mustSucceed(t, errors.Join(write.Run(), os.Chmod(path, file.mode)))
+	}
+	for _, tt := range []struct {
+		env, command string
+		want         int
+	}{
+		{"PATH=/bin", "./plain", 7},
+		{"PATH=bin", "job", 7},
+		{"PATH=bin", "bare", 7},
+		{"PATH=/bin:", "plain", 7},
+		{"PATH=denied:plain:bin", "job", 7},
+		{"PATH=denied", "other", supervisor.ExitNoExec},
+		{"PATH=/bin", "./bin", supervisor.ExitNoExec},
+		{"PATH=bin", "plain", supervisor.ExitNotFound},
+		{"OTHER=1", "true", 0},
+	} {
+		job := exec.Command(r.program, "--config", "none", "--addr", r.addr, "lock", "job", "--", tt.command, "7")
+		job.Dir, job.Env = r.dir, []string{tt.env}
+		if out, _ := job.CombinedOutput(); job.ProcessState.ExitCode() != tt.want {
+			t.Errorf("%s %s: exit code %d, want %d\n%s", tt.env, tt.command, job.ProcessState.ExitCode(), tt.want, out)
+		}
+	}
+}
+
+// A child that phononctl has not started stands for an orphan that a container's first process inherits.
+func TestLockReapsChildrenThatItHasNotStarted(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	const script = `sleep 600 & echo $! > other; exec "$@" lock job -- sh -c 'echo $$ > job; exec sleep 600'`
+	job := exec.Command("sh", "-c", script, "sh", r.program, "--addr", r.addr)
+	job.Dir = r.dir
+	mustSucceed(t, job.Start())
+	t.Cleanup(func() { job.Process.Kill(); job.Wait() })
+	r.pid("job")
+	other := r.pid("other")
+	mustSucceed(t, syscall.Kill(other, syscall.SIGKILL))
+	r.until("the zombie to be reaped", func() bool { return syscall.Kill(other, 0) != nil })
 }

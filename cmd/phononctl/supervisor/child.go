@@ -52,26 +52,25 @@ func (j *Job) startChild(l Grant) (*child, error) {
 		c.shared = tracksOrphans || foreground(tty) == c.group
 	}
 
-	cmd := exec.Command(j.Command[0], j.Command[1:]...)
-	cmd.Stdin = os.Stdin
-	cmd.Stdout = os.Stdout
-	cmd.Stderr = os.Stderr
-	cmd.Env = append(os.Environ(), "PHONOND_LOCK_KEY="+j.Key, "PHONOND_LOCK_TOKEN="+strconv.FormatUint(l.Token(), 10))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	attr := &syscall.SysProcAttr{Setpgid: true}
 	if c.shared {
-		cmd.SysProcAttr.Pgid = c.group
+		attr.Pgid = c.group
 	}
 
 	syscall.Setpgid(0, 0) // ctrl-Z must stop the command but not the supervisor, so that the lock stays held
 	adoptOrphans()
-	dieWithParent(cmd.SysProcAttr)
-	if err := cmd.Start(); err != nil {
-		if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-			return nil, Exit{Code: ExitNotFound, Text: err.Error()}
-		}
-		return nil, Exit{Code: ExitNoExec, Text: err.Error()}
+	dieWithParent(attr)
+	var err error
+	c.pid, err = startProgram(j.Command, func(cmd *exec.Cmd) {
+		cmd.Stdin = os.Stdin
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
+		cmd.Env = append(os.Environ(), "PHONOND_LOCK_KEY="+j.Key, "PHONOND_LOCK_TOKEN="+strconv.FormatUint(l.Token(), 10))
+		cmd.SysProcAttr = attr
+	})
+	if err != nil {
+		return nil, err
 	}
-	c.pid = cmd.Process.Pid
 	if !c.shared {
 		c.group = c.pid
 	}
@@ -83,9 +82,9 @@ func foreground(tty *os.File) int {
 	return group
 }
 
-// wait sends the command's exit status to ended, and closes ended once all descendants known to wait(2) have
-// exited.
-func (c *child) wait(ended chan<- syscall.WaitStatus) {
+// reap collects the exit status of every child, including the orphans that this process has adopted. It sends that of
+// the given child to ended, and closes ended once no child is left.
+func reap(child int, ended chan<- syscall.WaitStatus) {
 	defer close(ended)
 	for {
 		var status syscall.WaitStatus
@@ -94,7 +93,7 @@ func (c *child) wait(ended chan<- syscall.WaitStatus) {
 		case err == syscall.EINTR:
 		case err != nil: // no children are left
 			return
-		case pid == c.pid:
+		case pid == child:
 			ended <- status
 		}
 	}
@@ -178,7 +177,7 @@ func (j *Job) watchChild(
 	c *child, l Grant, signals <-chan os.Signal, d expiryChan,
 ) (status syscall.WaitStatus, why string) {
 	ended := make(chan syscall.WaitStatus, 1)
-	go c.wait(ended)
+	go reap(c.pid, ended)
 
 	direct := make(chan os.Signal, 8) // signals to the supervisor itself, as when systemd stops a service
 	signal.Notify(direct, forwarded()...)

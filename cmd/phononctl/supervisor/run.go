@@ -81,9 +81,15 @@ func runSupervisor() error {
 			w.Write([]byte{byte(s.(syscall.Signal))})
 		}
 	}()
-	supervisor.Wait()
 
-	status := supervisor.ProcessState.Sys().(syscall.WaitStatus)
+	// As the first process of a container, this one also inherits the orphans of others, such as health checks.
+	ended := make(chan syscall.WaitStatus, 1)
+	go reap(supervisor.Process.Pid, ended)
+	status, known := <-ended
+	if !known {
+		return Exit{Code: ExitInternal, Text: "the exit status of the lock supervisor is lost"}
+	}
+
 	if interrupted.Load() && status.ExitStatus() == 128+int(syscall.SIGINT) {
 		signal.Reset(syscall.SIGINT) // die by the signal itself, or a calling shell loop would continue
 		syscall.Kill(os.Getpid(), syscall.SIGINT)

@@ -8,6 +8,7 @@
 //   - supervisor.go: the interface, and the exit codes
 //   - run.go: the two processes, and the wait for the lock
 //   - child.go: the command's environment, forwarding signals to it, and terminating it
+//   - exec.go: finding and starting its program
 //   - survivors.go: the processes that keep the lock after the command has exited
 //   - descendants_linux.go: finding those processes
 package supervisor
