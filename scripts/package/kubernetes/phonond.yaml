@@ -22,6 +22,7 @@ kind: PersistentVolumeClaim
 metadata:
   name: phonond-backup
   annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
 spec:
   accessModes: [ReadWriteOnce]

@@ -1,6 +1,8 @@
 {{- if .Values.backup.enabled }}
 {{- $region := include "phonond.region" . | fromJson }}
 {{- $name := $region.resource }}
+{{- /* The volume may hold the only backups, and Argo CD prunes it in spite of Helm's policy. */}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
 {{- if and .Values.backup.upload (not .Values.backup.image) }}
 {{- fail "backup.upload needs backup.image: the image of the nodes has no shell" }}
 {{- end }}
@@ -18,7 +20,7 @@ data:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-backup") "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
+  {{- include "phonond.metadata" (dict "root" . "name" (print $name "-backup") "annotations" $keep) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.storage.class }}

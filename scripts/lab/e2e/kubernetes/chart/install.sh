@@ -119,6 +119,21 @@ test_the_claim_for_backups_is_bound_before_the_first_backup() {
 	"${command[@]#/}" >/dev/null
 }
 
+test_argo_cd_keeps_the_backups_and_does_not_wait_for_ever() {
+	helm template "$chart" --set 'commonAnnotations.argocd\.argoproj\.io/sync-options=Prune=true' |
+		kubectl apply --warnings-as-errors -f - >/dev/null
+	expect pvc/phonond-backup '{.metadata.annotations.argocd\.argoproj\.io/sync-options}' Prune=false,Delete=false
+	expect jobs '{.items[*].metadata.annotations.argocd\.argoproj\.io/hook} {..activeDeadlineSeconds}' 'Sync 600'
+}
+
+test_an_upgrade_tries_again_to_bind_the_claim_for_backups() {
+	apply "$chart" phonond
+	local first
+	first=$(field jobs '{.items[*].metadata.name}')
+	apply "$chart" phonond
+	[ "$(field jobs '{.items[*].metadata.name}')" != "$first" ] || fail 'the upgrade keeps a Job that may have failed'
+}
+
 test_helm_template_changes_the_image_although_a_job_is_immutable() {
 	for image in first second; do
 		helm template "$chart" --set image=$image | kubectl apply --warnings-as-errors -f - >/dev/null
