@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,9 @@ import (
 
 var backupHelp = topic{
 	summary: "Back up the cluster to a file, or verify a backup",
-	about:   "Back up the whole cluster to a file, or to standard output if FILE is -.",
-	usage:   []string{"backup FILE", "backup --nightly FILE DIRECTORY", "backup COMMAND"},
+	about: "Back up the whole cluster to a file, or to standard output if FILE is -. It does not replace a backup " +
+		"of another cluster, or one with keys that a partial backup omits. The exit code is 4 for a partial backup.",
+	usage: []string{"backup FILE", "backup --nightly FILE DIRECTORY", "backup COMMAND"},
 	examples: []string{
 		"Write a backup", "phononctl backup monday.backup",
 		"Compress it on the way", "phononctl backup - | gzip > monday.backup.gz",
@@ -60,12 +62,13 @@ func (a *app) backup() *cobra.Command {
 		if err != nil {
 			return fileError(in.Name(), err)
 		}
-		defer a.warnAbout(s.Header)
-		if err := a.out.summary(s); err != nil || a.out.json {
+		if err := a.out.summary(s); err != nil {
 			return err
 		}
-		a.notify("phononctl: %s is intact", in.Name())
-		return nil
+		if !a.out.json {
+			a.notify("phononctl: %s is intact", in.Name())
+		}
+		return a.reportGaps(s.Header)
 	})
 	c.AddCommand(withHelp(verify, backupVerifyHelp))
 	return withHelp(c, backupHelp)
@@ -109,9 +112,12 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 			err = errors.New("write to stdout: broken pipe")
 		}
 	} else {
+		j.Accept = func(h backup.Header) error { return backup.CheckOverwrite(name, h) }
 		err = backup.WriteFile(name, func(w io.Writer) (err error) {
-			s, err = j.Create(ctx, w)
-			return err
+			if s, err = j.Create(ctx, w); err != nil {
+				return err
+			}
+			return j.Accept(s.Header) // another backup may have written the file meanwhile
 		})
 	}
 	done()
@@ -120,36 +126,42 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted: no backup was written")
 	case errors.Is(err, backup.ErrUnavailable):
-		return fmt.Errorf("backup failed: %w\nSee \"phononctl status\". To back up the other groups, add --partial", err)
+		return fmt.Errorf("backup failed: %w\nSee \"phononctl status\". To back up the other groups, add --partial, "+
+			"and name a new file", err)
 	case err != nil:
 		return fmt.Errorf("backup failed: %w", err)
 	}
 
-	defer a.warnAbout(s.Header)
 	if err := j.Done(context.WithoutCancel(ctx), s); err != nil {
 		a.notify("phononctl: the backup is complete, but recording its time in the cluster failed: %v", err)
 	}
+	out := a.out
 	if name == "-" {
-		return newPrinter(a.stderr, a.format).summary(s)
+		out = newPrinter(a.stderr, a.format)
 	}
-	return a.out.summary(s)
+	return cmp.Or(out.summary(s), a.reportGaps(s.Header))
 }
 
-// warnAbout tells what a backup lacks.
-func (a *app) warnAbout(h backup.Header) {
-	if len(h.Missing) > 0 {
-		a.notify("phononctl: warning: the backup is partial: it lacks %s", h.Lacks())
-	}
+// reportGaps prints a backup's warnings, and returns an error if it is partial.
+func (a *app) reportGaps(h backup.Header) error {
 	for _, w := range h.Warnings {
 		a.notify("phononctl: warning: %s", w)
 	}
+	if len(h.Missing) > 0 {
+		return partly("the backup is partial: it lacks %s", h.Lacks())
+	}
+	return nil
 }
 
-// listSkipped tells which users, settings and rules a restore has skipped.
-func (a *app) listSkipped(applied backup.Applied) {
+// reportSkipped tells which users, settings and rules a restore has skipped, and returns an error if there are any.
+func (a *app) reportSkipped(applied backup.Applied) error {
 	for _, s := range applied.Skipped {
 		a.notify("phononctl: skipped %s %q: %s", s.Kind, s.Name, s.Reason)
 	}
+	if len(applied.Skipped) > 0 {
+		return partly("the keys are restored, but not all users, settings and rules: see above")
+	}
+	return nil
 }
 
 var backupTable = table{
@@ -202,12 +214,13 @@ func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, parti
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return errors.New("interrupted")
+	case errors.Is(err, nightly.ErrPartial):
+		return partly("%v", err)
 	case err != nil:
 		return fmt.Errorf("backup failed: %w", err)
 	case r.File == "":
 		return nil
 	default:
-		defer a.warnAbout(r.Header)
-		return a.out.summary(r.Summary)
+		return cmp.Or(a.out.summary(r.Summary), a.reportGaps(r.Header))
 	}
 }

@@ -63,6 +63,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"prefixes":              (*backupHarness).prefixes,
 		"users":                 (*backupHarness).users,
 		"aggregators":           (*backupHarness).aggregators,
+		"resources in use":      (*backupHarness).resourcesInUse,
 		"not empty":             (*backupHarness).notEmpty,
 		"verdict":               (*backupHarness).verdict,
 		"golden files":          (*backupHarness).goldenFiles,
@@ -422,6 +423,24 @@ func (r *backupHarness) aggregators() {
 	r.ctl(exitOK, "", "restore", "good")
 }
 
+func (r *backupHarness) resourcesInUse() {
+	c, err := client.New(client.Config{Addrs: []string{r.addr}, Password: backupPassword})
+	mustSucceed(r.T, err)
+	defer c.Close()
+	p, err := c.OpenProcess(r.Context(), client.ProcessOptions{})
+	mustSucceed(r.T, err)
+	r.do("SET", "cart", "old")
+	r.ctl(exitOK, "", "backup", "in-use")
+	_, err = p.Reference(r.Context(), "cart")
+	mustSucceed(r.T, err)
+	for _, format := range []string{"table", "json"} {
+		r.ctl(exitPartial, `in use: 1, such as ["cart"]`, "restore", "--replace", "--save", "none", "-o", format, "in-use")
+	}
+	mustSucceed(r.T, p.Close(r.Context()))
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "restore", "good")
+}
+
 func (r *backupHarness) notEmpty() {
 	r.do("FLUSHALL")
 	for _, count := range []string{"1 key", "2 keys"} {
@@ -443,6 +462,10 @@ func (r *backupHarness) verdict() {
 func (r *backupHarness) users() {
 	r.do("ACL", "SETUSER", "app", "on", ">pw")
 	r.ctl(exitOK, "", "backup", "users")
+	r.do("CONFIG", "SET", "notify-keyspace-events", "Ex")
+	r.ctl(exitOK, "", "backup", "unchanged")
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "restore", "unchanged") // the cluster still has the backup's user and setting
 	for flags, want := range map[string]int{
 		"":                                   1,
 		"--with-users":                       2,
@@ -454,14 +477,18 @@ func (r *backupHarness) users() {
 		r.do("FLUSHALL")
 		code, stdout, stderr := run(append([]string{"--addr", r.addr, "-o", "json", "restore", "users"},
 			strings.Fields(flags)...)...)
-		if got := r.do("ACL", "USERS"); code != exitOK || len(got) != want || strings.Contains(stdout+stderr, "#") {
+		wantCode := exitOK
+		if flags == "" {
+			wantCode = exitPartial
+		}
+		if got := r.do("ACL", "USERS"); code != wantCode || len(got) != want || strings.Contains(stdout+stderr, "#") {
 			r.Errorf("restore %s: exit code %d, users %q, want %d\n%s%s", flags, code, got, want, stdout, stderr)
 		}
 	}
 	r.ctl(exitOK, "which only --with-users restores", "restore", "--replace", "--save", "none", "users")
 	r.do("ACL", "SETUSER", "app", "on", "resetpass", ">rotated")
 	r.do("FLUSHALL")
-	r.ctl(exitOK, `skipped user "app": the backup is of this cluster`, "restore", "users")
+	r.ctl(exitPartial, `skipped user "app": the backup is of this cluster`, "restore", "users")
 	r.do("AUTH", "app", "rotated")
 	r.do("AUTH", "default", backupPassword)
 	r.do("ACL", "DELUSER", "app")
@@ -470,10 +497,10 @@ func (r *backupHarness) users() {
 // goldenFiles restores a stored backup of each format version. The one of version 2 is partial.
 func (r *backupHarness) goldenFiles() {
 	const partial = `the backup is partial: it lacks group west (keys with the prefix "eu:")`
-	r.ctl(exitOK, partial, "backup", "verify", "v2.backup")
+	r.ctl(exitPartial, partial, "backup", "verify", "v2.backup")
 	r.ctl(exitFailed, "--replace would delete what it lacks", "restore", "--replace", "v2.backup")
 	r.do("FLUSHALL")
-	r.ctl(exitOK, partial, "restore", "--keys-only", "v2.backup")
+	r.ctl(exitPartial, partial, "restore", "--keys-only", "v2.backup")
 	if got := r.do("ACL", "USERS"); len(got) != 1 {
 		r.Errorf("users after --keys-only = %q", got)
 	}
@@ -482,7 +509,7 @@ func (r *backupHarness) goldenFiles() {
 		{"v2.backup", "the old cluster had another resp.password"},
 	} {
 		r.do("FLUSHALL")
-		r.ctl(exitOK, tt.says, "restore", tt.file)
+		r.ctl(map[string]int{"v1.backup": exitOK, "v2.backup": exitPartial}[tt.file], tt.says, "restore", tt.file)
 		if got := r.do("MGET", "greeting"); got[0] != "hello" {
 			r.Errorf("%s: greeting = %q", tt.file, got)
 		}

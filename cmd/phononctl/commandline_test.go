@@ -101,6 +101,7 @@ func TestFlagsMayPrecedeOrFollowTheCommand(t *testing.T) {
 			"SESSION.CLOSE":                  1,
 			"LOCK.STATS":                     m{},
 			"PHONON.DIGEST":                  l{},
+			"PHONON.MIRROR STATUS us-east-1": mirrors["PHONON.MIRROR STATUS"],
 			"PHONON.MIRROR RESYNC us-east-1": clienttest.Status("OK"),
 		}
 		maps.Copy(replies, cluster)

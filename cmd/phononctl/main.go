@@ -24,7 +24,15 @@ const (
 	exitOK     = 0
 	exitFailed = 1 // the cluster is unreachable or unhealthy, or rejected the command
 	exitUsage  = 2
+	// exitUnknown is the exit code of may-restart when the cluster gave no verdict.
+	exitUnknown = 3
+	exitPartial = 4 // the command has done only part of its job
 )
+
+// partly returns the error of a command that has done only part of its job. It says what is left.
+func partly(format string, args ...any) error {
+	return exitCode{code: exitPartial, text: fmt.Sprintf(format, args...)}
+}
 
 // exitCode is an error that sets the exit code; text may be empty.
 type exitCode struct {

@@ -16,12 +16,8 @@ import (
 	"phonond/cmd/internal/poll"
 )
 
-const (
-	// exitUnknown is the exit code of may-restart when the cluster gave no verdict.
-	exitUnknown = 3
-	// restartPollInterval is the polling interval of may-restart --wait.
-	restartPollInterval = time.Second
-)
+// restartPollInterval is the polling interval of may-restart --wait.
+const restartPollInterval = time.Second
 
 // restartResult is the result of may-restart.
 type restartResult struct {

@@ -296,6 +296,10 @@ func (a *app) changeDeadLetters(
 		return err
 	}
 	// The cause is not wrapped: the advice for a single command, such as "nothing was done", would be wrong.
-	return fmt.Errorf("%s may be left; it is safe to run the command again. The cause for %v",
+	text = fmt.Sprintf("%s may be left; it is safe to run the command again. The cause for %v",
 		plural(failed, "dead letter"), failure)
+	if changed > 0 {
+		return partly("%s", text)
+	}
+	return errors.New(text)
 }

@@ -88,7 +88,7 @@ func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 		"REF.RETRY views 2": nil,
 		"REF.RETRY views 3": clienttest.Error("ERR too many generations"),
 	})
-	expect(t, "", "records retry --all", exitFailed, "500 of 502 dead letters retried", "1 dead letter may be left",
+	expect(t, "", "records retry --all", exitPartial, "500 of 502 dead letters retried", "1 dead letter may be left",
 		"generation 3 of views: ERR too many")
 	if got := slices.DeleteFunc(node.Received(), func(c string) bool {
 		return !strings.HasPrefix(c, "REF.RETRY")
@@ -101,7 +101,7 @@ func TestRetryAllTriesEachDeadLetterOnceAndInOrder(t *testing.T) {
 		"REF.RETRY":         clienttest.Error("CLUSTERDOWN no leader"),
 		"REF.RETRY views 1": 9999,
 	})
-	expect(t, "", "records retry --all -o json", exitFailed, `"failed": 501`, `"retried": 1`, "no leader",
+	expect(t, "", "records retry --all -o json", exitPartial, `"failed": 501`, `"retried": 1`, "no leader",
 		"!Nothing was done")
 	if slices.Contains(node.Received(), want[changeBatch]) {
 		t.Error("a second batch was sent to an unavailable cluster")

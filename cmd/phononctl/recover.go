@@ -93,7 +93,7 @@ func (a *app) recoverAll(ctx context.Context, all []admin.Remains) error {
 		}
 		err := a.withTimeout(ctx, func(ctx context.Context) error { return do(ctx, left.Group, left.From) })
 		if err != nil && i > 0 {
-			return fmt.Errorf("recovered %s, but not %s: %w", groupList(all[:i]), groupList(all[i:]), err)
+			return partly("recovered %s, but not %s: %v", groupList(all[:i]), groupList(all[i:]), err)
 		} else if err != nil {
 			return err
 		}

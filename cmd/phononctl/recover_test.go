@@ -42,8 +42,8 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 		{args: "system", code: exitUsage, wantText: []string{"--yes skips the prompt"}},
 		{args: "a --yes", code: exitFailed, wantText: []string{"nothing to recover"}},
 		{
-			args:     "b --dry-run",
-			code:     exitOK,
+			args: "b --dry-run",
+			code: exitOK,
 			wantText: []string{
 				"Clients lose the locks", "mirror's Redis may hold the only copy",
 				"Recover the group system first: phononctl recover system",
@@ -80,7 +80,7 @@ func TestRecoverWithoutAGroupRecoversAllInOrderAtNoGreaterLossThanAnnounced(t *t
 		"replica b-2. Nothing is lost", "Clients keep their locks", "replica b-1. Writes acknowledged may be lost",
 		"stop them first", "recovered groups system, a, but not group b",
 	} {
-		if code != exitFailed || !strings.Contains(stdout+stderr, text) {
+		if code != exitPartial || !strings.Contains(stdout+stderr, text) {
 			t.Errorf("exit code %d; %q is missing in\n%s%s", code, text, stdout, stderr)
 		}
 	}

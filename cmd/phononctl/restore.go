@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,7 @@ import (
 var restoreHelp = topic{
 	summary: "Restore a backup",
 	about: "Restore a backup into an empty cluster, or replace the existing keys. FILE may be gzipped, or - " +
-		"for standard input.",
+		"for standard input. The exit code is 4 if the backup is partial, or if a part of it is skipped.",
 	usage: []string{"restore FILE", "restore --replace [flags] FILE", "restore --cancel"},
 	examples: []string{
 		"Fill a new cluster", "phononctl restore monday.backup",
@@ -105,9 +106,7 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 	}
 
 	defer a.adviseOnMirrors(ctx)
-	defer a.warnAbout(r.Header)
-	defer a.listSkipped(r.Applied)
-	return a.out.view(r, nil, func() [][]string {
+	err = a.out.view(r, nil, func() [][]string {
 		took := inMs(r.TookMs).Round(time.Second / 10)
 		rows := [][]string{{"restored", fmt.Sprintf("%s in %v", plural(r.Restored, "key"), took)}}
 		if n := r.Applied.MetadataCounts; n != (backup.MetadataCounts{}) {
@@ -123,6 +122,8 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 		}
 		return rows
 	})
+	skipped := a.reportSkipped(r.Applied)
+	return cmp.Or(err, a.reportGaps(r.Header), skipped)
 }
 
 // replaceFlags holds the flags of an in-place restore.
@@ -185,7 +186,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	case errors.Is(err, backup.ErrRecovered):
 		return err
 	case errors.Is(err, backup.ErrUsers):
-		return fmt.Errorf("%w\nRun the restore again", err)
+		return partly("%v\nRun the restore again", err)
 	case errors.Is(err, backup.ErrCommitted):
 		return fmt.Errorf("%v\nThe cluster will complete the restore; phononctl status shows when it is done%s",
 			err, o.undo(saved))
@@ -305,26 +306,35 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		}
 		return rows
 	})
-	if err != nil || a.out.json {
+	if err != nil {
 		return err
 	}
 
-	if r.Applied != nil {
-		a.notify("phononctl: restored %s and %s", plural(r.Applied.Users, "user"), plural(r.Applied.Settings, "setting"))
-		a.listSkipped(*r.Applied)
-		a.warnAbout(r.Summary.Header)
-	} else if n := r.Summary.Users; n > 0 && !o.users && o.prefix == "" {
-		a.notify("phononctl: the backup has %s, which only --with-users restores", plural(n, "user"))
+	if !a.out.json {
+		a.describeReplacement(r, o)
 	}
-	if r.Kept > 0 {
-		a.notify("phononctl: held locks, referenced resources and aggregators left unchanged: %d", r.Kept)
+	if r.Applied != nil {
+		err = cmp.Or(a.reportSkipped(*r.Applied), a.reportGaps(r.Summary.Header))
 	}
 	inUse := slices.DeleteFunc(slices.Clone(r.Skipped), func(name string) bool {
 		return slices.Contains(r.Aggregators, name)
 	})
 	if n := len(inUse); n > 0 {
-		a.notify("phononctl: resources not restored because they are in use: %d, such as %q (-o json lists all). "+
+		return partly("resources not restored because they are in use: %d, such as %q (-o json lists all). "+
 			"To restore them, stop their workers and restore again", n, inUse[:min(n, 5)])
+	}
+	return err
+}
+
+// describeReplacement tells what an in-place restore has done besides replacing keys, and what it leaves by design.
+func (a *app) describeReplacement(r backup.Replacement, o replaceFlags) {
+	if r.Applied != nil {
+		a.notify("phononctl: restored %s and %s", plural(r.Applied.Users, "user"), plural(r.Applied.Settings, "setting"))
+	} else if n := r.Summary.Users; n > 0 && !o.users && o.prefix == "" {
+		a.notify("phononctl: the backup has %s, which only --with-users restores", plural(n, "user"))
+	}
+	if r.Kept > 0 {
+		a.notify("phononctl: held locks, referenced resources and aggregators left unchanged: %d", r.Kept)
 	}
 	if n := len(r.Aggregators); n > 0 {
 		a.notify("phononctl: aggregators not restored because the cluster already has them: %d, such as %q. "+
@@ -332,5 +342,4 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 			"let its workers store its records, stop them, delete it with AGG.FORGET, and restore again. "+
 			"Without a guard, its events can then count twice", n, r.Aggregators[:min(n, 5)])
 	}
-	return nil
 }

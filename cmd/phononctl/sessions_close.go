@@ -73,11 +73,17 @@ func (a *app) closeSessions(ctx context.Context, filter sessionFilter, yes bool)
 		for _, s := range batch {
 			pipeline.Do(ctx, "SESSION.CLOSE", s.ID)
 		}
-		if _, err := pipeline.Exec(ctx); err != nil {
-			return fmt.Errorf("closed at least %d of %d sessions; repeat the command for the others: %w",
-				closed, len(list), client.Classify(err))
+		replies, err := pipeline.Exec(ctx)
+		for _, reply := range replies {
+			if reply.Err() == nil {
+				closed++
+			}
 		}
-		closed += len(batch)
+		if err != nil && closed == 0 {
+			return fmt.Errorf("closing %s failed; repeat the command: %w", plural(len(list), "session"), client.Classify(err))
+		} else if err != nil {
+			return partly("closed at least %d of %d sessions; repeat the command for the others: %v", closed, len(list), err)
+		}
 	}
 	a.notify("Closed %s.", plural(closed, "session"))
 	return nil

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"phonond/client/clienttest"
 )
 
 func TestAdviceForFullMemoryLeadsToLeakedSessions(t *testing.T) {
@@ -43,4 +45,13 @@ func TestAdviceForFullMemoryLeadsToLeakedSessions(t *testing.T) {
 			t.Fatalf("%s ends with %q, want %q", step[0], got[max(len(got)-300, 0):], step[1])
 		}
 	}
+}
+
+func TestClosingOnlySomeSessionsHasItsOwnExitCode(t *testing.T) {
+	node := clienttest.Start(t, map[string]any{
+		"SESSION.LIST":     l{m{"id", "1f", "name", "app"}, m{"id", "2f", "name", "app"}},
+		"SESSION.CLOSE 1f": 1,
+		"SESSION.CLOSE 2f": clienttest.Error("NOPERM no permissions"),
+	})
+	expect(t, "", "sessions close --holder app --yes --addr "+node.Addr, exitPartial, "closed at least 1 of 2")
 }

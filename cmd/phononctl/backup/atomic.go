@@ -6,8 +6,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"phonond/cluster/shared/atomicfile"
+	"phonond/fsm/lineage"
 )
 
 // WriteFile writes a file atomically: an existing file is replaced only after the new one has been synced.
@@ -32,4 +34,39 @@ func WriteFile(name string, write func(io.Writer) error) error {
 		return fmt.Errorf("cannot create a file in the directory %s: %w", dir, errors.Unwrap(err))
 	}
 	return atomicfile.Commit(f, func() (string, error) { return name, write(f) })
+}
+
+// CheckOverwrite returns an error if the named file may hold the only copy of data that a new backup lacks.
+func CheckOverwrite(name string, next Header) error {
+	if info, err := os.Stat(name); err != nil || info.Size() == 0 { // WriteFile reports an unusable name
+		return nil
+	}
+	old, err := readHeader(name)
+	lost := slices.IndexFunc(next.Missing, func(m Missing) bool {
+		return !slices.ContainsFunc(old.Missing, func(o Missing) bool { return o.String() == m.String() })
+	})
+	var why string
+	switch {
+	case errors.Is(err, ErrFile) && len(next.Missing) == 0:
+		return nil // it is no backup in any form
+	case err != nil:
+		why = fmt.Sprintf("its contents are unknown (%v)", err)
+	case old.origin() != next.origin() && (old.LineageID != lineage.Dev || next.LineageID != lineage.Dev):
+		why = fmt.Sprintf("it is a backup of another cluster (%s, id %s)", old.Cluster, old.ClusterID)
+	case lost >= 0:
+		why = fmt.Sprintf("it has %s, which this partial backup lacks", next.Missing[lost])
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s is kept, because %s: name another file, or delete that one", name, why)
+}
+
+func readHeader(name string) (Header, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return Header{}, errors.Unwrap(err)
+	}
+	defer f.Close()
+	_, h, err := newReader(f)
+	return h, err
 }

@@ -31,6 +31,8 @@ type Job struct {
 	Client Client
 	// Partial lets Create omit unavailable groups that own keys: see [Header.Missing].
 	Partial bool
+	// Accept, if not nil, sees a backup's header before Create writes anything. An error ends the backup.
+	Accept func(Header) error
 	// KeysOnly makes Restore ignore the backup's users, settings and placement rules.
 	KeysOnly bool
 	// WithUsers makes Replace restore the backup's users and settings too. Restore needs it for the metadata of the
@@ -97,6 +99,9 @@ type groupReader struct {
 }
 
 var errUnexpected = errors.New("unexpected reply format from the node")
+
+var errNoTokens = errors.New(
+	"the node could not read the fencing tokens of the unavailable groups, and may be stopping: try again")
 
 // ErrUnavailable is returned by [Job.Create] if a group that owns keys is unavailable, unless [Job.Partial] is set.
 var ErrUnavailable = errors.New("no leader can be reached")
@@ -187,6 +192,14 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	token, _ := reply["token"].(int64)
 	s.Token = uint64(token)
 	s.Warnings = stringList(reply["warnings"])
+	if len(s.Missing) > 0 && s.Token == 0 { // even the groups in the backup have tokens, so no node has answered
+		return errNoTokens
+	}
+	if j.Accept != nil {
+		if err := j.Accept(s.Header); err != nil {
+			return err
+		}
+	}
 	m, err := j.readMetadata(ctx, reply)
 	if err != nil {
 		return err

@@ -98,17 +98,42 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 		return s.metadata, nil
 	}
 
+	return metadata{}, j.skipDiffering(ctx, s.metadata, a)
+}
+
+// skipDiffering records in a the parts of m that the cluster does not have as they are, or that cannot be compared.
+func (j *Job) skipDiffering(ctx context.Context, m metadata, a *Applied) error {
 	const reason = "the backup is of this cluster, which keeps its own unless you add --with-users"
-	for _, r := range s.metadata.Rules {
-		a.skipRule(r, reason)
+	rules, err := j.rules(ctx)
+	if err != nil && !denied(err) {
+		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.metadata.Settings)) {
-		a.skip("setting", name, reason)
+	for _, r := range m.Rules {
+		if !slices.Contains(rules, r) {
+			a.skipRule(r, reason)
+		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.metadata.Users)) {
-		a.skip("user", name, reason)
+
+	for _, name := range slices.Sorted(maps.Keys(m.Settings)) {
+		v, err := j.Client.Do(ctx, "CONFIG", "GET", name)
+		if err != nil && !denied(err) {
+			return fmt.Errorf("setting %s: %w", name, err)
+		}
+		if value, ok := stringMap(v)[name]; !ok || value != m.Settings[name] {
+			a.skip("setting", name, reason)
+		}
 	}
-	return metadata{}, nil
+
+	users, err := j.users(ctx)
+	if err != nil && !denied(err) {
+		return fmt.Errorf("users: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.Users)) {
+		if !users[name].includes(m.user(name)) {
+			a.skip("user", name, reason)
+		}
+	}
+	return nil
 }
 
 // rules returns the cluster's placement rules, as they will be after the current migration.

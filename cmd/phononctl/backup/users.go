@@ -33,6 +33,11 @@ func parseUser(rules string) (u user) {
 	return u
 }
 
+// includes reports whether u has the permissions of o, and accepts all of its logins.
+func (u user) includes(o user) bool {
+	return slices.Equal(u.access, o.access) && u.nopass == o.nopass && len(without(o.hashes, u.hashes)) == 0
+}
+
 // user returns a saved user. The default user's rules may say nopass although resp.password has protected it.
 func (m metadata) user(name string) user {
 	u := parseUser(m.Users[name])

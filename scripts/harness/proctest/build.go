@@ -102,3 +102,9 @@ func Run(cmd *exec.Cmd) error {
 	}
 	return nil
 }
+
+// DidPart reports whether err is the exit of a phononctl that has done only part of its job.
+func DidPart(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exit.ExitCode() == 4
+}

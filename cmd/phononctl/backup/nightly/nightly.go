@@ -38,6 +38,9 @@ const (
 	maxBackoff   = 15 * time.Minute
 )
 
+// ErrPartial is returned when the job has made and uploaded a backup that lacks some groups.
+var ErrPartial = errors.New("only a partial backup was possible")
+
 // Job is one machine's run of the nightly backup.
 type Job struct {
 	Settings
@@ -113,8 +116,7 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 	case err != nil:
 		return r, err
 	case len(j.written.Missing) > 0:
-		return r, fmt.Errorf("only a partial backup was possible: \"phononctl backup verify %s\" shows what it lacks",
-			j.written.File)
+		return r, fmt.Errorf("%w: \"phononctl backup verify %s\" shows what it lacks", ErrPartial, j.written.File)
 	}
 
 	if err := j.record(ctx); err != nil {

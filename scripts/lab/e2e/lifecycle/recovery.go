@@ -46,7 +46,11 @@ func (l *scenario) verifyRestore(ctx context.Context) error {
 	return proctest.With(ctx, o, func(to *proctest.Cluster) error {
 		addr := to.Nodes()[0].RESP
 		if err := proctest.Until(ctx, func() error {
-			return l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof"))
+			err := l.ctlTo(ctx, []string{addr}, "restore", filepath.Join(l.dir, "proof"))
+			if proctest.DidPart(err) { // it skips the rules for regions that this cluster lacks
+				return nil
+			}
+			return err
 		}); err != nil {
 			return err
 		}

@@ -78,7 +78,8 @@ func (r *rolling) checkRestore(ctx context.Context, n *proctest.Node, file strin
 	if err := n.AwaitLatestFeatures(ctx); err != nil {
 		return err
 	}
-	if _, err := r.phononctl(ctx, n, "restore", file); err != nil {
+	// The restore skips the rules for regions that this cluster lacks.
+	if _, err := r.phononctl(ctx, n, "restore", file); err != nil && !proctest.DidPart(err) {
 		return err
 	}
 	err := runScript(n, func(s *script) {
