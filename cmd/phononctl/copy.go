@@ -146,13 +146,18 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if err := a.out.view(r, nil, func() [][]string { return reportRows(r) }); err != nil {
 		return err
 	}
+	accept := map[string]string{"import": "; --allow-partial accepts that"}[verb]
 	switch err := reportError(r, o); {
-	case err != nil || len(r.Gaps) == 0 || m.partial:
+	case err != nil || m.partial:
 		return err
-	case verb == "export":
-		return errors.New("the export is incomplete: see above")
+	case len(r.Gaps) > 0:
+		return partly("the %s is incomplete: see above%s", verb, accept)
+	case m.replace && r.Extra.Keys > 0:
+		return partly("the target has %s that the source lacks, and may have deleted since an earlier %s%s\n"+
+			"Nothing was deleted. Delete those that are outdated, which -o json lists, or --exclude the target's own",
+			plural(r.Extra.Keys, "key"), verb, accept)
 	}
-	return errors.New("the import is incomplete: see above; --allow-partial accepts that")
+	return nil
 }
 
 // copyError adds advice to the error that has ended a copy.

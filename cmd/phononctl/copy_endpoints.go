@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +20,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"phonond/client"
+	"phonond/client/endpoint"
 	"phonond/cluster/shared/input"
 	"phonond/cmd/internal/infile"
 	"phonond/cmd/internal/transfer"
@@ -95,7 +97,8 @@ func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db
 	parameters, err := url.ParseQuery(u.RawQuery) // u.Query() would silently drop malformed parameters
 	db = cmp.Or(strings.Trim(u.Path, "/"), parameters.Get("db"))
 	for name, values := range parameters {
-		known := slices.Contains([]string{"db", "client_name", "skip_verify", "master_name", "sentinel_username"}, name)
+		known := slices.Contains([]string{"db", "client_name", "skip_verify", "master_name", "sentinel_username"}, name) ||
+			isTLSParameter(name)
 		oneValue := len(values) == 1 && values[0] != ""
 		secondDatabase := name == "db" && values[0] != db
 		if !known || !oneValue || secondDatabase {
@@ -104,13 +107,18 @@ func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db
 	}
 	if err != nil {
 		return s, "", errors.New("the URL of the Redis may have one database, and the parameters db, client_name and skip_verify " +
-			"(for a Sentinel also master_name and sentinel_username), each once and with a value")
+			"(for TLS also ssl_ca_certs, ssl_certfile and ssl_keyfile; for a Sentinel also master_name and sentinel_username), " +
+			"each once and with a value")
 	}
 
 	s.master = parameters.Get("master_name")
 	s.sentinelUser = parameters.Get("sentinel_username")
 	for _, name := range []string{"db", "master_name", "sentinel_username"} {
 		parameters.Del(name)
+	}
+	files, err := takeTLSFiles(u.Scheme, parameters)
+	if err != nil {
+		return s, "", err
 	}
 	if hasOnlyPassword(u) {
 		u.User = url.UserPassword("", u.User.Username())
@@ -122,6 +130,12 @@ func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db
 		return s, "", errors.New("the Redis URL has a parameter with an invalid value")
 	}
 
+	if o.TLSConfig != nil {
+		o.TLSConfig.RootCAs, o.TLSConfig.Certificates = files.RootCAs, files.Certificates
+		if o.TLSConfig.InsecureSkipVerify && files.RootCAs != nil {
+			return s, "", errors.New("the URL has both skip_verify and ssl_ca_certs: remove one")
+		}
+	}
 	if o.Password == "" {
 		o.Password = input.Getenv(redisPassword)
 	}
@@ -135,6 +149,24 @@ func redisServer(address string, workers int, dial dialFunc) (s redisAddress, db
 	o.DialTimeout = redisDial
 	s.Options = *o
 	return s, db, nil
+}
+
+func isTLSParameter(name string) bool { return strings.HasPrefix(name, "ssl_") }
+
+// takeTLSFiles removes the parameters for TLS, and loads the files that they name, by the rules for a cluster's URL.
+func takeTLSFiles(scheme string, parameters url.Values) (*tls.Config, error) {
+	taken := url.Values{}
+	for name, values := range parameters {
+		if isTLSParameter(name) {
+			taken[name] = values
+			delete(parameters, name)
+		}
+	}
+	u, err := endpoint.ParseURL(scheme + "://host?" + taken.Encode())
+	if err != nil {
+		return nil, err
+	}
+	return u.Files.Load(endpoint.Parameters)
 }
 
 // hasOnlyPassword reports whether a URL is redis://PASSWORD@HOST, as redis-cli reads it. The word is a user if the

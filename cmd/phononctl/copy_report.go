@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,9 +47,16 @@ func reportRows(r transfer.Report) (rows [][]string) {
 	}
 	add("differ", r.Differ)
 
+	if r.Extra.Keys > 0 {
+		text := plural(r.Extra.Keys, "key") + ": " + strings.Join(r.Extra.Examples(), ", ")
+		rows = append(rows, []string{"only in the target", text})
+	}
+
 	if r.Compared > 0 && len(r.Differ) == 0 {
 		result := ": none differs"
-		if len(r.Incomplete) > 0 {
+		if r.Extra.Keys > 0 {
+			result = " of the source"
+		} else if len(r.Incomplete) > 0 {
 			result += " otherwise"
 		}
 		rows = append(rows, []string{"compared", plural(r.Compared, "key") + result})
@@ -94,15 +100,15 @@ func reportError(r transfer.Report, o transfer.Options) error {
 	})
 	switch {
 	case refused:
-		return errors.New("some functions cannot be copied: see above")
+		return partly("some functions cannot be copied: see above")
 	case left > 0:
-		return fmt.Errorf("%s cannot be copied: see above", plural(left, "key"))
+		return partly("%s cannot be copied: see above", plural(left, "key"))
 	case differ > 0:
-		return fmt.Errorf(
+		return partly(
 			"%s differ between the two sides: if clients still write, stop them and run the command again with --replace",
 			plural(differ, "key"))
 	case len(r.Incomplete) > 0:
-		return errors.New("some keys cannot be copied completely: see above")
+		return partly("some keys cannot be copied completely: see above")
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 var importHelp = topic{
 	summary: "Copy keys from a Redis or an RDB file",
 	about: "Copy the keys and functions of a Redis or an RDB file into the cluster. Rerun an interrupted " +
-		"import to resume it.",
+		"import to resume it. The exit code is 4 if the copy is incomplete, or differs from the source.",
 	examples: []string{
 		"See what would be copied from a Redis", "phononctl import --from redis://10.0.0.5:6379 --dry-run",
 		"Copy database 1 of a file into database 0", "phononctl import --from dump.rdb --db 1:0",
@@ -36,8 +36,8 @@ func (a *app) importKeys() *cobra.Command {
 	m.flags(c.Flags())
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
 	c.Flags().BoolVar(&m.partial, "allow-partial", false,
-		"accept a source that has only part of the data, such as one shard of a Redis Cluster or a replica that is "+
-			"not synchronized")
+		"accept a source that has only part of the data, such as one shard of a Redis Cluster, a replica that is "+
+			"not synchronized, or with --replace a source that lacks some of the cluster's keys")
 	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {

@@ -105,8 +105,8 @@ var operations = []operation{
 		waitsWith:   `when there is enough capacity, "phononctl import`,
 		prepare:     prepareImport,
 		run: func(ctx context.Context, s *matrixHarness) {
-			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--parallel", "1", "--state",
-				filepath.Join(s.dir, "import.json"))
+			s.try(ctx, "import", "--from", s.sourceURL(), "--replace", "--allow-partial", "--parallel", "1",
+				"--state", filepath.Join(s.dir, "import.json"))
 		},
 		outcome: func(s *matrixHarness, status admin.Status) outcome {
 			o := byKeys("phononctl import")(s, status)

@@ -25,7 +25,9 @@ func (s *matrixHarness) expect(code int, text string, args ...string) {
 func TestImportChecksCapacity(t *testing.T) {
 	withMatrixHarness(t, operationNamed("import"), func(s *matrixHarness) {
 		prepareImport(s)
-		args := []string{"import", "--from", s.sourceURL(), "--replace", "--state", filepath.Join(s.dir, "state")}
+		args := []string{
+			"import", "--from", s.sourceURL(), "--replace", "--allow-partial", "--state", filepath.Join(s.dir, "state"),
+		}
 		refused := func(why string) {
 			s.t.Helper()
 			s.expect(exitOK, "The import would be rejected: not enough capacity: "+why, append(args, "--dry-run")...)

@@ -105,6 +105,8 @@ func TestImportIsCompleteOrFails(t *testing.T) {
 		"member TTLs":       scenario.memberTTLs,
 		"streams":           scenario.streams,
 		"bad key":           scenario.badKey,
+		"deleted keys":      scenario.deletedKeys,
+		"private CA":        scenario.privateCA,
 		"differences":       scenario.differences,
 	})
 }
@@ -149,9 +151,9 @@ func (s scenario) sentinel() {
 	s.expect(nil, "import --from redis://"+one+"?master_name=one", 1, "is not a Sentinel", "a")
 	s.expect(nil, withPassword+"&db=0", 0, "1 key", "a b")
 	s.do(two, "auth secret", "acl setuser reader on >word +@all ~*")
-	s.expect(nil, "import --from redis://reader:word@"+sentinel+"?master_name=two", 0, "none differs", "a b")
+	s.expect(nil, "import --from redis://reader:word@"+sentinel+"?master_name=two", 0, "2 keys of the source", "a b")
 	s.do(sentinel, "acl setuser default >secret")
-	s.expect(nil, withPassword, 0, "none differs", "a b")
+	s.expect(nil, withPassword, 0, "2 keys of the source", "a b")
 	s.do(sentinel, "auth secret", "acl setuser default resetpass >other", "acl setuser watcher on >third +@all")
 	s.expect(nil, withPassword, 1, "PHONONCTL_SENTINEL_PASSWORD", "a b")
 	s.Setenv("PHONONCTL_SENTINEL_PASSWORD", "other")
@@ -167,18 +169,63 @@ func (s scenario) sentinelWithTLS() {
 	master, masterPort := s.freeAddr()
 	sentinel, sentinelPort := s.freeAddr()
 	host, _, _ := net.SplitHostPort(master)
+	s.createCertificates(host)
+	s.do(proctest.RunRedis(s, s.tlsFlags(masterPort, "no")...), "set a 1")
+	s.startSentinel(monitor("one", master), s.tlsFlags(sentinelPort, "no")...)
+	s.expect(nil, "import --from rediss://"+sentinel, 1, "certificate", "")
+	s.expect(nil, "import --from rediss://"+sentinel+"?ssl_ca_certs=ca.crt", 0, master, "a")
+	s.Setenv("SSL_CERT_FILE", s.dir+"/ca.crt")
+	s.expect(nil, "import --from rediss://"+sentinel, 0, master, "a")
+}
+
+// createCertificates writes the files of a CA, a server and a client.
+func (s scenario) createCertificates(host string) {
 	ca, _, err := pki.Open(s.dir+"/ca", "test", pki.For(time.Hour))
 	must(s.T, err)
 	must(s.T, ca.Server(s.dir+"/server", []string{host}, pki.For(time.Hour)))
-	tls := func(port string) []string {
-		return []string{"--tls-port", port, "--tls-cert-file", s.dir + "/server.crt", "--tls-key-file", s.dir + "/server.key",
-			"--tls-ca-cert-file", s.dir + "/ca.crt", "--tls-auth-clients", "no", "--tls-replication", "yes"}
-	}
-	s.do(proctest.RunRedis(s, tls(masterPort)...), "set a 1")
-	s.startSentinel(monitor("one", master), tls(sentinelPort)...)
-	s.expect(nil, "import --from rediss://"+sentinel, 1, "certificate", "")
-	s.Setenv("SSL_CERT_FILE", s.dir+"/ca.crt")
-	s.expect(nil, "import --from rediss://"+sentinel, 0, master, "a")
+	must(s.T, ca.Client(s.dir+"/client", "client", pki.For(time.Hour)))
+}
+
+func (s scenario) tlsFlags(port, authClients string) []string {
+	return []string{"--tls-port", port, "--tls-cert-file", s.dir + "/server.crt", "--tls-key-file", s.dir + "/server.key",
+		"--tls-ca-cert-file", s.dir + "/ca.crt", "--tls-auth-clients", authClients, "--tls-replication", "yes"}
+}
+
+func (s scenario) privateCA() {
+	addr, port := s.freeAddr()
+	host, _, _ := net.SplitHostPort(addr)
+	s.createCertificates(host)
+	s.do(proctest.RunRedis(s, s.tlsFlags(port, "yes")...), "set a 1")
+	const files = "?ssl_ca_certs=ca.crt&ssl_certfile=client.crt&ssl_keyfile=client.key&ssl_cert_reqs=required"
+	s.expect(nil, "import --from redis://"+addr+files, 2, "needs TLS", "")
+	s.expect(nil, "import --from rediss://"+addr+"?ssl_ca_certs=missing.crt", 2, "ssl_ca_certs: open missing.crt", "")
+	s.expect(nil, "import --from rediss://"+addr+files+"&skip_verify=true", 2, "remove one", "")
+	s.expect(nil, "import --from rediss://"+addr+files, 0, "none differs", "a")
+	s.expect(nil, "export --to rediss://"+addr+files, 0, "none differs", "a")
+}
+
+// deletedKeys imports a second time, after the source has deleted keys.
+func (s scenario) deletedKeys() {
+	source := proctest.RunRedis(s)
+	again := "import --replace --from redis://" + source
+	s.do(source, "mset a 1 b 1", "select 1", "set c 1")
+	s.expect(nil, again, 0, "none differs", "a b")
+	s.do(source, "del b", "select 1", "del c")
+	const both = `2 keys: database 0 "b", database 1 "c"`
+	s.expect(nil, again, 4, both, "a b")
+	s.expect(nil, "import --replace --from "+save(s.T, source), 4, both, "a b")
+	s.expect(nil, again+" -o json", 4, `"key": "c"`, "a b")
+	s.expect(nil, again+" --allow-partial", 0, both, "a b")
+	s.expect(nil, "import --from redis://"+source, 0, both, "a b")
+	s.expect(nil, again+" --db 0:1", 4, `1 key: database 1 "c"`, "a b")
+	s.expect(nil, again+" --db 0 --exclude b", 0, "none differs", "a b")
+	s.expect(nil, again+" --db 0 --match a*", 0, "none differs", "a b")
+
+	s.do(source, "set only 1")
+	s.expect(nil, "export --replace --to redis://"+source, 4, `1 key: database 0 "only"`, "a b")
+
+	s.write("other.json", `{"version": 1}`)
+	s.expect(nil, again+" --state other.json", 1, "cannot be read as the state file", "a b")
 }
 
 func (s scenario) appendOnly() {
@@ -231,7 +278,11 @@ func (s scenario) serverGaps() {
 		"masters (127.0.0.1:3)":       {"INFO": "cluster_enabled:1\r\n# Keyspace\r\n", "CLUSTER": nodes},
 		`search indexes ["books"]`:    {"INFO": "# Keyspace\r\n", "FT._LIST": []any{"books"}},
 	} {
-		s.expect(nil, "import --from redis://"+clienttest.Start(s, replies).Addr, 1, want, "")
+		code := 1
+		if strings.HasPrefix(want, "masters") || strings.HasPrefix(want, "search") { // the rest is copied
+			code = 4
+		}
+		s.expect(nil, "import --from redis://"+clienttest.Start(s, replies).Addr, code, want, "")
 	}
 }
 
@@ -243,7 +294,7 @@ func (s scenario) fileGaps() {
 		"Redis Cluster": "\xf4\x01\x01\x00",
 	} {
 		s.write("dump.rdb", rdbOf(records))
-		s.expect(nil, "import --from dump.rdb", 1, want, "a")
+		s.expect(nil, "import --from dump.rdb", 4, want, "a")
 		s.expect(nil, "import --from dump.rdb --allow-partial", 0, want, "a")
 	}
 }
@@ -265,8 +316,8 @@ func (s scenario) memberTTLs() {
 		text  string
 	}{
 		{[]any{-1, -1}, 0, "none differs"},
-		{[]any{-1, 5000}, 1, `set members lose their TTLs: database 0 "a"`},
-		{clienttest.Error("NOPERM no permissions"), 1, "the source rejected SPTTL"},
+		{[]any{-1, 5000}, 4, `set members lose their TTLs: database 0 "a"`},
+		{clienttest.Error("NOPERM no permissions"), 4, "the source rejected SPTTL"},
 	} {
 		source := clienttest.Start(s, map[string]any{
 			"INFO": "cluster_enabled:1\r\n# Keyspace\r\ndb0:keys=1\r\n", "CLUSTER": "", "SCAN": []any{"0", []any{"a"}},

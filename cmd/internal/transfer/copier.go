@@ -118,6 +118,9 @@ type Copier struct {
 	libraries []Library
 	gaps      []string // see [Report.Gaps]
 
+	sourceKeys *keySet // the selected keys that the comparison has found in the source; nil before it
+	extra      Extra
+
 	mu         sync.Mutex
 	all        Tally // key counts of the SCAN pages that are done
 	lost       Tally // counts of the keys in databases that the target does not have
@@ -190,6 +193,7 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 		Total:     c.total,
 		Libraries: c.libraries,
 		Gaps:      c.gaps,
+		Extra:     c.extra,
 		Tally:     t,
 		TookMs:    c.took(),
 	}, err
@@ -257,7 +261,7 @@ func (c *Copier) run(ctx context.Context) error {
 		c.state.Done = nil
 		c.mu.Unlock()
 	}
-	if err := c.walk(ctx, c.comparePage); err != nil {
+	if err := c.compareAll(ctx); err != nil {
 		return err
 	}
 	return c.removeState()

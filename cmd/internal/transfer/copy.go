@@ -54,6 +54,7 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 		if k := it.key; !c.wanted(k) {
 			t.Excluded++
 		} else if _, held := slices.BinarySearch(c.held[p.from.DB], k); held || referenced[k] {
+			c.noteSourceKey(p.from.DB, k)
 			t.skip(reasonHeld, p.from.DB, k)
 		} else {
 			keys = append(keys, it)
@@ -63,6 +64,9 @@ func (c *Copier) selectKeys(ctx context.Context, p page, t *Tally) ([]item, erro
 	all, err := c.from.inspect(ctx, p.from.DB, keys)
 	items := all[:0]
 	for _, it := range all {
+		if it.kind != "" {
+			c.noteSourceKey(p.from.DB, it.key)
+		}
 		_, known := externalredis.Types[it.kind]
 		switch {
 		case it.kind == "":

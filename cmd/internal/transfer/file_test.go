@@ -134,7 +134,7 @@ func TestImportFromFile(t *testing.T) {
 				"an element is longer than the 1048576 bytes that the target takes":  `database 0 "hash"`,
 				"the value is longer than the 1048576 bytes that the target takes":   `database 0 "stream"`,
 				"the target has no such database":                                    `database 17 "*"`,
-			}); code != 1 || r.Copied != 1 || len(r.Differ) > 0 || fmt.Sprint(reasons(r.Skipped)) != fmt.Sprint(want) {
+			}); code != 4 || r.Copied != 1 || len(r.Differ) > 0 || fmt.Sprint(reasons(r.Skipped)) != fmt.Sprint(want) {
 				t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 			}
 		}

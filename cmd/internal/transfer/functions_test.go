@@ -49,7 +49,7 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 
 	pipe(t, target, [][]string{{"function", "load", "replace", library("second", "other")}})
 	other := []transfer.Library{{Name: "first"}, {Name: "second", Reason: transfer.ErrLibrary.Error()}}
-	run(other, 1, "--dry-run")
+	run(other, 4, "--dry-run")
 	if _, code, stderr := report(t, dir, cluster, args...); code != 1 ||
 		!strings.Contains(stderr, "but different code: second; --replace") {
 		t.Errorf("exit code %d\n%s", code, stderr)
@@ -68,7 +68,7 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	run([]transfer.Library{
 		{Name: "first", Reason: "the target rejected it: ERR Function first already exists"},
 		{Name: "second"},
-	}, 1)
+	}, 4)
 	if n := pipe(t, target, [][]string{{"exists", "key"}})[0].Int; n != 1 {
 		t.Error("the key is not copied")
 	}
@@ -76,7 +76,7 @@ func TestImportAndExportCopyFunctionLibraries(t *testing.T) {
 	// A Redis before 7.0 has no functions.
 	old := proctest.RunRedis(t, "--rename-command", "FUNCTION", "")
 	r, code, stderr := report(t, dir, cluster, "export", "--to", "redis://"+old)
-	if code != 1 || r.Copied != 1 || len(r.Libraries) != 2 || !strings.Contains(r.Libraries[0].Reason, "unknown command") {
+	if code != 4 || r.Copied != 1 || len(r.Libraries) != 2 || !strings.Contains(r.Libraries[0].Reason, "unknown command") {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 	args = []string{"import", "--from", "redis://" + old}

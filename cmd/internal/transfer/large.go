@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,9 @@ func tempKey(key string) string {
 	}
 	return fmt.Sprintf("{%s}phononctl-%016x", tag, rand.Uint64())
 }
+
+// isTempKey matches the names that tempKey returns.
+var isTempKey = regexp.MustCompile(`(?s)^\{.*\}phononctl-[0-9a-f]{16}$`)
 
 // tempKeyTTL is the TTL of a temporary key. Each chunk refreshes it.
 const tempKeyTTL = 30 * time.Second

@@ -39,7 +39,7 @@ func TestImportFromClusterRaisesFencingTokensAndSkipsHeldLocks(t *testing.T) {
 		{"set", "value", "1"},
 	})
 	r, code, stderr := report(t, t.TempDir(), target, "import", "--from", "redis://"+source)
-	if code != 1 || len(r.Skipped) != 1 || !strings.Contains(r.Skipped[0].Reason, "a session holds it") ||
+	if code != 4 || len(r.Skipped) != 1 || !strings.Contains(r.Skipped[0].Reason, "a session holds it") ||
 		!strings.Contains(stderr, "cannot be copied") {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}

@@ -113,6 +113,9 @@ func (c *Copier) loadState(fresh state) (state, error) {
 	if err == nil {
 		err = json.Unmarshal(data, &old)
 	}
+	if err == nil && old.Version == stateVersion && old.Phase == "" { // starting over would overwrite the file
+		err = errors.New("it has no phase")
+	}
 
 	why := ""
 	existed := func(k Keys) bool { return k.Reason == ErrExists.Error() }

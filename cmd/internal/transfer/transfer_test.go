@@ -80,7 +80,7 @@ func TestImportExportRoundTripPreservesAllTypes(t *testing.T) {
 			must(t, err)
 			_, err = proctest.Call(cluster, "lock.acquire", "held", "me", "0", "session", session.Str)
 			must(t, err)
-			if code, out, stderr := ctl(t, dir, cluster, "export", "--to", "redis://"+reach(second)); code != 1 ||
+			if code, out, stderr := ctl(t, dir, cluster, "export", "--to", "redis://"+reach(second)); code != 4 ||
 				!strings.Contains(out, `a session holds it`) {
 				t.Fatalf("exit code %d\n%s%s", code, out, stderr)
 			}
@@ -129,7 +129,7 @@ func TestImportChunksValuesAboveArgumentLimit(t *testing.T) {
 		{"set", "far", "1"},
 	})
 	r, code, stderr := report(t, t.TempDir(), cluster, "import", "--from", "redis://"+redis)
-	if code != 1 || len(r.Skipped) != 2 || r.Skipped[0].Keys != 2 || len(r.Differ) > 0 || r.Total != r.Keys {
+	if code != 4 || len(r.Skipped) != 2 || r.Skipped[0].Keys != 2 || len(r.Differ) > 0 || r.Total != r.Keys {
 		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 }
@@ -177,7 +177,7 @@ func TestImportReportsWhyKeysAreSkipped(t *testing.T) {
 				t.Errorf("dry %v: %s: %q lacks %s", dry, reason, reasons[reason], key)
 			}
 		}
-		if code != 1 || r.DryRun != dry || r.Excluded != 1 || !strings.Contains(stderr, "cannot be copied") {
+		if code != 4 || r.DryRun != dry || r.Excluded != 1 || !strings.Contains(stderr, "cannot be copied") {
 			t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 		}
 		n, err := proctest.Call(cluster, "dbsize")

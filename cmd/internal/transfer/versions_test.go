@@ -143,7 +143,7 @@ func checkImport(t *testing.T, cluster, from string, want []string) {
 	misnamed := slices.ContainsFunc(r.Libraries, func(l transfer.Library) bool {
 		return l != transfer.Library{Name: "library"}
 	})
-	if code != min(len(r.Skipped)+len(r.Incomplete), 1) || len(r.Differ) > 0 || r.Compared != r.Copied || misnamed {
+	if code != 4*min(len(r.Skipped)+len(r.Incomplete), 1) || len(r.Differ) > 0 || r.Compared != r.Copied || misnamed {
 		t.Errorf("from %s: exit code %d, %+v\n%s", from, code, r, stderr)
 	}
 }
