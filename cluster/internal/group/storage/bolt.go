@@ -75,7 +75,7 @@ func prepareBolt(path string) error {
 	return atomicfile.RetryOpen(func() error { return prepareOnce(path) })
 }
 
-func prepareOnce(path string) error {
+func prepareOnce(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -97,13 +97,24 @@ func prepareOnce(path string) error {
 		return Damaged(path, fmt.Errorf("file has %d bytes, want at least %d", info.Size(), want))
 	}
 
-	// Open the database only for its file lock, so that the pages are not rewritten while another process writes to
-	// them.
-	lock, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLock})
+	// The database's file lock keeps the pages from being rewritten while another process writes to them.
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: fileLock})
 	if err != nil {
 		return boltError(path, err)
 	}
-	return errors.Join(rewriteAndSync(f, boltHead*page), lock.Close())
+	defer func() { err = errors.Join(err, db.Close()) }()
+	if err := db.View(visitPages); err != nil {
+		return boltError(path, err)
+	}
+	return rewriteAndSync(f, boltHead*page)
+}
+
+// visitPages makes bbolt check the header of each page in use. It panics on a damaged one, which [openStorage] reports.
+// Opening the file for writing would find the same page on a goroutine of bbolt's, and crash the process.
+func visitPages(tx *bbolt.Tx) error {
+	return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
+		return b.ForEach(func(_, _ []byte) error { return nil })
+	})
 }
 
 // boltSize returns the page size and the number of pages of a bbolt file. Both are 0 if neither

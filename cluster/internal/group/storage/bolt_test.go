@@ -139,3 +139,21 @@ func read(t *testing.T, file string) []byte {
 	must(t, err)
 	return b
 }
+
+func TestBoltRejectsAFileWhoseEndIsZeroed(t *testing.T) {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	s, err := OpenBolt(dir, log)
+	must(t, err)
+	for i := range uint64(10) {
+		must(t, s.Logs.StoreLogs(entries(1+30*i, 30, 1, 100)))
+	}
+	must(t, s.Close())
+	file := filepath.Join(dir, boltFile)
+	b, err := os.ReadFile(file)
+	must(t, err)
+	clear(b[len(bytes.TrimRight(b, "\x00"))/2:])
+	must(t, os.WriteFile(file, b, 0o600))
+	if _, err := OpenBolt(dir, log); err == nil || !strings.Contains(err.Error(), file+" is damaged") {
+		t.Errorf("error = %v, want a damaged file", err)
+	}
+}
