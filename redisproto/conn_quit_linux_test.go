@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -22,6 +23,7 @@ func TestQuitClosesTogetherWithItsReply(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			began := time.Now()
 			p.send(cmd("QUIT"))
 			var events int16
 			raw.Read(func(fd uintptr) bool {
@@ -32,7 +34,8 @@ func TestQuitClosesTogetherWithItsReply(t *testing.T) {
 				events = fds[0].Revents
 				return n > 0
 			})
-			if events&unix.POLLRDHUP == 0 {
+			const corkLimit = 200 * time.Millisecond // the kernel sends the reply of a server that stalls for longer
+			if events&unix.POLLRDHUP == 0 && time.Since(began) < corkLimit {
 				t.Fatal("the reply has arrived before the close")
 			}
 			p.want("+OK\r\n")
