@@ -10,7 +10,6 @@ import (
 	"phonond/fsm/internal/holder"
 	"phonond/fsm/internal/numeric"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -126,7 +125,7 @@ var journalCommands = cmddef.Group("lock",
 		Flags(command.Internal|command.NeedsEveryKey),
 	read("foremost.among", -4, 0, topLocksAmongCmd, "numpatterns [pattern ...] HELD|WAITED|WANTED count [option ...]",
 		"Like FOREMOST, but ranks only the locks whose keys match one of the patterns.").
-		Flags(command.Internal|command.NeedsEveryKey).CallLevel(func([][]byte) int { return feature.OwnLocks }),
+		Flags(command.Internal|command.NeedsEveryKey).CallLevel(ownLocksLevel),
 	read("lock.counts", 1, 0, lockCountsCmd, "",
 		"Counts the sessions, and the keys, locks and references of each database.").
 		Flags(command.Internal),

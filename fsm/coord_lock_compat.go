@@ -65,3 +65,6 @@ func raiseInEpochCmd(t *txn, args [][]byte) resp.Value {
 	}
 	return resp.Int64(int64(max(token, last)))
 }
+
+// Up to 0.7.0: nodes lack FOREMOST.AMONG.
+func ownLocksLevel([][]byte) int { return feature.OwnLocks }

@@ -17,7 +17,6 @@ import (
 	"phonond/cluster/internal/tasks"
 	"phonond/redisproto"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -190,7 +189,7 @@ func (c *Commands) topLocks(client *redisproto.Client, args [][]byte) resp.Value
 	}
 	request := q.request()
 	if !client.MayReadAll() {
-		if !c.State.Supports(feature.OwnLocks) {
+		if c.legacyRanksAllLocks() {
 			return resp.ErrVersionGated
 		}
 		request = q.requestAmong(client.ReadablePatterns())
