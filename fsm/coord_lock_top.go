@@ -115,14 +115,18 @@ func (v *view) topLocks(args [][]byte, among func(key string) bool) resp.Value {
 	return resp.List(list...)
 }
 
-// onlyLock returns a ranking with just this key if it is a lock, or if it does not exist but has waiters.
+// onlyLock returns a ranking with just this key if it is a lock, or if clients wait for it as for one.
 func (v *view) onlyLock(key string) []ranked {
 	e := v.find([]byte(key))
-	if lockRank(key, e) != 0 || (e == nil && v.hasWaiters(key)) {
+	if lockRank(key, e) != 0 || (mayBeAwaited(e) && v.hasWaiters(key)) {
 		return []ranked{{name: key}}
 	}
 	return nil
 }
+
+// mayBeAwaited reports whether the waiters of a key wait for a lock. Any string blocks an acquisition, whatever its
+// name. A missing key has a queue if its first waiter is a LOCK.MULTI that still needs another key.
+func mayBeAwaited(e *record) bool { return e == nil || e.IsString() }
 
 func (v *view) hasWaiters(key string) bool {
 	queue := v.machine().cfg.Queue
@@ -133,12 +137,16 @@ func (v *view) hasWaiters(key string) bool {
 // rank comes first, so a result's rank is its negated age.
 func (v *view) longestHeld(q topQuery) (top []ranked) {
 	awaited := map[string]bool{}
+	var unranked []ranked // the index lacks strings that are not named *.lock, but their waiters show them to be locks
 	for _, k := range v.machine().contendedLocks() {
-		if k.DB != v.db || q.client.Text == "" {
+		if k.DB != v.db || !q.among(k.Key) {
 			continue
 		}
-		if slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter) {
-			awaited[k.Key] = true
+		awaited[k.Key] = q.client.Text != "" && slices.ContainsFunc(v.machine().cfg.Queue(k.DB, k.Key), q.client.matchesWaiter)
+		e := v.plainString([]byte(k.Key))
+		if e != nil && lockRank(k.Key, e) == 0 && (q.client.Text == "" || awaited[k.Key] || v.heldBy(e, q.client)) {
+			h := e.plainHolder()
+			unranked = append(unranked, ranked{rank: -max(v.heldFor(&h), 0), name: k.Key})
 		}
 	}
 	// In the database's index, a lock's rank is the time of its oldest grant. r.clients is a Bloom filter of its
@@ -156,7 +164,18 @@ func (v *view) longestHeld(q topQuery) (top []ranked) {
 			top = append(top, ranked{rank: min(r.rank-v.now(), 0), name: r.name})
 		}
 	}
-	return top
+	if unranked == nil {
+		return top
+	}
+	return firstRanked(append(top, unranked...), q.count)
+}
+
+// firstRanked sorts a list, and returns its first count entries.
+func firstRanked(list []ranked, count int) []ranked {
+	slices.SortFunc(list, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name))
+	})
+	return list[:min(count, len(list))]
 }
 
 func (v *view) heldBy(e *record, f clientFilter) bool {
@@ -179,9 +198,7 @@ func (v *view) heldBy(e *record, f clientFilter) bool {
 func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 	for _, k := range v.machine().contendedLocks() {
 		e := v.findIn(k.DB, []byte(k.Key))
-		// Skip keys that are not locks, but keep missing ones: a free lock has a queue if its first waiter is a
-		// LOCK.MULTI that still needs another key.
-		if k.DB != v.db || e != nil && lockRank(k.Key, e) == 0 || !q.among(k.Key) {
+		if k.DB != v.db || !mayBeAwaited(e) || !q.among(k.Key) {
 			continue
 		}
 		queue := v.machine().cfg.Queue(k.DB, k.Key)
@@ -198,10 +215,7 @@ func (v *view) mostContended(q topQuery, byAge bool) (top []ranked) {
 		}
 		top = append(top, ranked{rank: -rank, name: k.Key})
 	}
-	slices.SortFunc(top, func(a, b ranked) int {
-		return cmp.Or(cmp.Compare(a.rank, b.rank), strings.Compare(a.name, b.name))
-	})
-	return top[:min(q.count, len(top))]
+	return firstRanked(top, q.count)
 }
 
 // describeTop describes a lock as LOCK.LIST does, but with only the clients that q selects, and with the totals.
@@ -210,7 +224,7 @@ func (v *view) describeTop(r ranked, q topQuery) resp.Value {
 	l, _, _ := v.lockAt(key)
 	var holders []resp.Value
 	for h := range l.holders.All {
-		if len(holders) == q.clients {
+		if len(holders) == q.clients || v.isOrdinaryString(key) { // its value is data, and names no owner
 			break
 		}
 		if !q.client.Exact || q.client.matches(h.Owner, h.Session(), h.Client()) {

@@ -47,6 +47,44 @@ func TestTopLocksRanksByHoldTimeWaitTimeAndWaiters(t *testing.T) {
 	}
 }
 
+// Whatever blocks an acquisition is listed while it has waiters, but the value of ordinary data is not.
+func TestTopLocksListsAwaitedStringsOfAnyName(t *testing.T) {
+	r := newHarness(t)
+	r.do("SET", "cron", "holder", "NX")
+	r.clock += 1000
+	r.do("SET", "idle", "holder", "NX")
+	r.do("SET", "data", "secret")
+	r.do("LOCK.ACQUIRE", "native", "holder", "100000")
+	r.clock += 1000
+	r.do("SET", "tick", "1")
+	r.m.cfg.Contended = func() []ContendedKey { return []ContendedKey{{0, "cron", 1}, {0, "data", 1}} }
+	r.m.cfg.Queue = func(_ int, key string) []QueuedCall {
+		if key != "cron" && key != "data" {
+			return nil
+		}
+		return []QueuedCall{{Call: *ParseBlocking(callOf(0, "LOCK.ACQUIRE", key, "waiter", "1000", "WAIT", "0"))}}
+	}
+	for call, want := range map[string]string{
+		"WANTED 10":                "cron=holder data=",
+		"WAITED 10 waiter 1 EXACT": "cron= data=",
+		"HELD 10":                  "cron=holder native=holder data=",
+		"HELD 1":                   "cron=holder",
+		"HELD 10 holder 1 EXACT":   "cron=holder native=holder",
+	} {
+		var got []string
+		for _, l := range r.m.Read(callOf(0, append([]string{"foremost"}, strings.Fields(call)...)...)).Elems {
+			text := l.Field("key").Str + "="
+			for _, h := range l.Field("holders").Elems {
+				text += h.Field("owner").Str
+			}
+			got = append(got, text)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: %q, want %s", call, got, want)
+		}
+	}
+}
+
 func TestLockStatsCountsHeldLocks(t *testing.T) {
 	r := newHarness(t)
 	r.run(
