@@ -126,7 +126,7 @@ func (d *deadRows) add(dead deadRow) {
 	}
 	j := d.t.trackedJob(d.letters, prefix)
 	j.attempts = j.attempts + 1
-	j.err = truncate(dead.err, maxJobError)
+	d.t.setError(&j, dead.err, "")
 	d.letters.Set(prefix+jobSuffix, j.encode())
 	d.put(prefix, dead.key, aggregate.List(merged))
 }

@@ -38,7 +38,7 @@ func aggDeferCmd(t *txn, args [][]byte) resp.Value {
 	if errReply := t.moveToOpen(a, found, t.completions(a.resource)[1:]); errReply.IsError() {
 		return errReply
 	}
-	c.job.err = truncate(string(args[3]), maxJobError)
+	t.setError(&c.job, string(args[3]), "")
 	t.editCompletions(a.resource, "hset", func(h object.Hash) { h.Set(c.prefix+jobSuffix, c.job.encode()) })
 	return resp.Int(len(found))
 }

@@ -1,6 +1,9 @@
 package fsm
 
-import "phonond/fsm/internal/oldlevel"
+import (
+	"phonond/fsm/internal/oldlevel"
+	"phonond/redisproto/feature"
+)
 
 // How stored entries replay on references. "Up to" names the last release whose entries need each piece.
 
@@ -21,3 +24,6 @@ func (v *view) legacyNoCoalescing() bool { return !v.hasLevel(oldlevel.Attempts)
 
 // Up to 0.5.0: REF.RETRY of an open generation panics if the node list is missing, and the digest covers that reply.
 func (v *view) legacyRetryPanics(r resource) bool { return v.find(r.nodelist()) == nil }
+
+// Up to 0.7.0: a job records neither when its last attempt failed, nor in which session.
+func (v *view) legacyUndatedErrors() bool { return !v.hasLevel(feature.Bindings) }

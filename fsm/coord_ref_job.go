@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -72,26 +73,48 @@ type job struct {
 	merged, ended     int64 // when the first update was merged, and when the completion was queued
 	attempts, crashes int64 // failed attempts, and how many of them failed because the executor's session ended
 	err               string
+	failed            int64  // when err was reported; 0 if unknown
+	session           string // that of the executor that reported err; "" if unknown
 }
 
 func (j job) encode() string {
-	b := make([]byte, 0, 40+len(j.err))
-	for _, n := range [...]int64{j.merged, j.ended, j.attempts, j.crashes} {
+	b := make([]byte, 0, 64+len(j.session)+len(j.err))
+	for _, n := range [...]int64{j.merged, j.ended, j.attempts} {
 		b = append(strconv.AppendInt(b, n, 10), ' ')
 	}
-	return string(append(b, j.err...))
+	b = strconv.AppendInt(b, j.crashes, 10)
+	if j.failed != 0 {
+		b = strconv.AppendInt(append(b, '/'), j.failed, 10)
+		b = append(append(b, '/'), url.QueryEscape(j.session)...)
+	}
+	return string(append(append(b, ' '), j.err...))
 }
 
 // jobOf returns the job of the generation whose fields start with prefix. ok is false if it has none.
 func jobOf(h object.Hash, prefix string) (j job, ok bool) {
-	text, ok := h.Get([]byte(prefix + jobSuffix))
-	for _, n := range [...]*int64{&j.merged, &j.ended, &j.attempts, &j.crashes} {
-		var number string
-		number, text, _ = strings.Cut(text, " ")
-		*n, _ = cmdarg.ParseCount([]byte(number))
+	cut := func(text, separator string) (n int64, rest string) {
+		number, rest, _ := strings.Cut(text, separator)
+		n, _ = cmdarg.ParseCount([]byte(number))
+		return n, rest
 	}
-	j.err = text
+	text, ok := h.Get([]byte(prefix + jobSuffix))
+	for _, n := range [...]*int64{&j.merged, &j.ended, &j.attempts} {
+		*n, text = cut(text, " ")
+	}
+	text, j.err, _ = strings.Cut(text, " ")
+	j.crashes, text = cut(text, "/")
+	j.failed, text = cut(text, "/")
+	j.session, _ = url.QueryUnescape(text)
 	return j, ok
+}
+
+// setError records a job's latest error. session is that of its executor. It may be "" for an aggregator, which lists
+// its workers itself.
+func (t *txn) setError(j *job, err, session string) {
+	j.err = truncate(err, maxJobError)
+	if !t.legacyUndatedErrors() {
+		j.failed, j.session = t.wallNow(), session
+	}
 }
 
 // trackedJob is like jobOf, but starts a job for a completion that has none.
@@ -209,7 +232,7 @@ func (t *txn) fail(r resource, a attempt) (j job, delay int64, dead bool) {
 		j.attempts = j.crashes
 	}
 	j.attempts = j.attempts + 1
-	j.err = truncate(a.err, maxJobError)
+	t.setError(&j, a.err, a.executor.Session())
 	if a.crashed {
 		j.crashes++
 	}

@@ -58,6 +58,33 @@ func (r *harness) wantRecords(resource, want string) (generations []string) {
 	return generations
 }
 
+func TestRecordShowsWhenItFailedAndWhetherItsWorkerRuns(t *testing.T) {
+	const session = "a b/c@eu"
+	r := newHarness(t)
+	want := func(worker string, failed int64) {
+		t.Helper()
+		row := r.do("REF.INSPECT", "doc").Elems[0]
+		if row.Field("worker").Str != worker || row.Field("error-time-ms").Int != failed {
+			t.Fatalf("the record is %v, want the worker %s and the error time %d", row, worker, failed)
+		}
+	}
+	r.track("doc", "1", "NOCLAIM")
+	want("none", 0)
+	r.do("SESSION.PUT", session, "5000", "x", "", "client", "", "0")
+	token := r.do("REF.CLAIM", "doc", "x", "SESSION", session).Elems[2].Int
+	want("running", 0)
+	r.do("REF.FAIL", "doc", fmt.Sprint(token), "1/2 is rejected")
+	failed := r.m.wall
+	r.clock += 2000
+	r.do("SET", "tick", "1")
+	want("running", failed)
+	r.do(SessionStop, session, "", "1000")
+	want("none", failed)
+	if row := r.do("REF.INSPECT", "doc").Elems[0]; row.Field("error").Str != "1/2 is rejected" {
+		t.Errorf("the record is %v", row)
+	}
+}
+
 // machineWithJobs has a record in every state.
 func machineWithJobs(t *testing.T) *machine {
 	r := harnessAtLevel(t, oldlevel.Jobs)

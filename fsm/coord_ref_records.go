@@ -182,7 +182,34 @@ func (v *view) describeRecord(row *recordRow) resp.Value {
 		"bytes", bytes,
 		"times-modified", row.modifications,
 	)
-	return resp.Pairs(append(common.Elems, details.Elems...)...)
+	fields := append(common.Elems, details.Elems...)
+	if row.job.failed != 0 {
+		fields = append(fields, resp.Str("error-time-ms"), resp.Int64(row.job.failed))
+	}
+	if worker := v.workerOf(row); worker != "" {
+		fields = append(fields, resp.Str("worker"), resp.Str(worker))
+	}
+	return resp.Pairs(fields...)
+}
+
+// workerOf returns "running" if a worker for a record is known to run, "none" if not, and "" if the record needs none
+// yet. Only the workers of an aggregator register. Any other is known from its attempt on the record.
+func (v *view) workerOf(row *recordRow) string {
+	var running bool
+	switch {
+	case v.legacyUndatedErrors():
+		return ""
+	case v.isAggregator(row.resource):
+		running = v.hash(row.resource.nodelist()).Len() > 1 // one reference is its own
+	case row.state == stateOpen, row.state == stateQueued:
+		return ""
+	default:
+		running = row.state == stateExecuting || v.session(row.job.session) != nil
+	}
+	if running {
+		return "running"
+	}
+	return "none"
 }
 
 // refInspectCmd implements REF.INSPECT resource [GENERATION generation] [COUNT count].

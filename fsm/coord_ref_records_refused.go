@@ -38,6 +38,7 @@ func (v *view) listRefusals(q *recordQuery) resp.Value {
 		if row.job.err = v.refusal(r).reply.Str; row.job.err != "" {
 			row.recordType, row.job.attempts = aggregatorType, 1
 			row.job.merged = v.wallNow() + v.deadline(v.find(r.part(refusalPart))) - refusalTTL - v.now()
+			row.job.failed = row.job.merged
 			list = v.appendElem(list, v.describeRecord(&row))
 		}
 	}

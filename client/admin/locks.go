@@ -81,6 +81,9 @@ type ReferenceHolder struct {
 	HeldMs  int64  `json:"held_ms"`
 }
 
+// IsAggregator reports whether the reference is no process's, but the one that an aggregator holds to itself.
+func (h ReferenceHolder) IsAggregator() bool { return h.Process == "(aggregator)" && h.Session == "" }
+
 // CompletionInfo describes a completion: a resource's final payload that has not been stored yet.
 type CompletionInfo struct {
 	Generation uint64 `json:"generation"`
@@ -88,6 +91,9 @@ type CompletionInfo struct {
 	Executor   string `json:"executor"` // the process that is storing the payload; empty if none
 	Token      uint64 `json:"token"`
 }
+
+// BacksOff reports whether the completion waits after a failed attempt. Executor then names no process.
+func (c CompletionInfo) BacksOff() bool { return c.Executor == "(backoff)" }
 
 // Audit records a forced release of a lock (LOCK.FORCE).
 type Audit struct {
@@ -202,13 +208,16 @@ func (a Admin) lockPage(ctx context.Context, args []any) (list []LockInfo, next 
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
+// QuotePattern returns the pattern for [LockFilter.Match] that matches only text.
+func QuotePattern(text string) string { return globEscaper.Replace(text) }
+
 // LockNames completes a name that a user is typing: it returns up to count keys that start with prefix, among the locks
 // that [Admin.Locks] lists without a pattern. It stops scanning once it has enough. On error, such as a context
 // deadline, it also returns the names found so far.
 func (a Admin) LockNames(ctx context.Context, prefix string, count int) (names []string, err error) {
 	args := []any{"LOCK.LIST", "0", "COUNT", lockPageSize}
 	if prefix != "" {
-		args = append(args, "MATCH", globEscaper.Replace(prefix)+"*")
+		args = append(args, "MATCH", QuotePattern(prefix)+"*")
 	}
 	for {
 		list, next, err := a.lockPage(ctx, args)

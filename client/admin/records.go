@@ -28,6 +28,13 @@ const (
 // RecordTypeAggregator is the type of an aggregator's records.
 const RecordTypeAggregator = "aggregator"
 
+// Whether a worker for a record runs. An aggregator knows all its workers. Any other record knows only the one that
+// has tried last to store it, but a further one would claim it within seconds once it is ready.
+const (
+	WorkerRunning = "running"
+	WorkerNone    = "none"
+)
+
 // RecordInfo describes a record: a payload that is not stored yet.
 type RecordInfo struct {
 	Resource      string `json:"resource"`
@@ -46,6 +53,11 @@ type RecordInfo struct {
 	// Rows is the number of rows in an aggregator's record. Its dead letters have one row each, whose key is Key.
 	Rows int64  `json:"rows,omitempty"`
 	Key  string `json:"key,omitempty"`
+	// ErrorTimeMs is when Error was reported, in Unix ms; 0 if unknown.
+	ErrorTimeMs int64 `json:"error_time_ms,omitempty"`
+	// Worker is [WorkerRunning] or [WorkerNone]. It is empty if that is unknown, as for open and queued records outside
+	// aggregators.
+	Worker string `json:"worker,omitempty"`
 	// Payload is returned only by [Admin.Record].
 	Payload []byte `json:"-"`
 }
