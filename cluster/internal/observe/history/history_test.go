@@ -97,22 +97,3 @@ func TestLatencyPercentileErrorIsAtMostOneEighth(t *testing.T) {
 		t.Errorf("p50 of a very long duration = %d µs, want at least half an hour", p50)
 	}
 }
-
-// Each outage of a node is recorded once, and so is its return.
-func TestHistoryRecordsEachNodeOutageAndRecoveryOnce(t *testing.T) {
-	h := newFakeRecorder()
-	s := Sampler{Recorder: Recorder{Uptime: h.Uptime}}
-	at := h.wall()
-	for i, down := range [][]string{{"a"}, {"a"}, {"a", "b"}, {"b"}, nil} {
-		before := [][]string{nil, {"a"}, {"a"}, {"a", "b"}, {"b"}}[i]
-		s.compare(before, down, at.Add(time.Duration(i)*time.Second))
-	}
-	s.Record(at, nil)
-	var got []string
-	for _, e := range s.Since(0).Events {
-		got = append(got, e.Node+": "+e.What)
-	}
-	if want := []string{"a: the node is down", "b: the node is down", "a: the node is up again", "b: the node is up again"}; !slices.Equal(got, want) {
-		t.Errorf("events = %q, want %q", got, want)
-	}
-}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"phonond/cluster/internal/late"
 	"phonond/cluster/internal/mirrortoredis"
 	"phonond/cluster/internal/tasks"
-	"phonond/cluster/status"
 	"phonond/redisproto"
 	"phonond/redisproto/stats"
 )
@@ -213,45 +211,4 @@ func (s *Sampler) takeLockWait(name string, now lockstats.Histogram) int64 {
 	s.waits[name] = now
 	bounds := lockstats.HistogramBounds()
 	return percentile(since, func(i int) int64 { return bounds[min(i, len(bounds)-1)].Microseconds() }, 99)
-}
-
-// livenessInterval is how often the nodes' states are checked.
-const livenessInterval = 2 * time.Second
-
-// Watch records nodes going down and coming up again, until ctx is done. Only one node of the cluster
-// does so at a time: see [Sampler.downNodes].
-func (s *Sampler) Watch(ctx context.Context) {
-	var before []string
-	for range tasks.Ticks(ctx, livenessInterval) {
-		down, ok := s.downNodes()
-		if !ok {
-			before = nil
-			continue
-		}
-		s.compare(before, down, time.Now())
-		before = down
-	}
-}
-
-// compare records the differences between two sets of nodes that are down as events.
-func (s *Sampler) compare(before, down []string, now time.Time) {
-	for _, node := range down {
-		if !slices.Contains(before, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeDown})
-		}
-	}
-	for _, node := range before {
-		if !slices.Contains(down, node) {
-			s.AddEvent(Event{At: now.UnixMilli(), Node: node, What: "the node is " + status.NodeUp + " again"})
-		}
-	}
-}
-
-// downNodes returns the nodes that are down. Only the system group's leader checks; ok is false on other nodes.
-func (s *Sampler) downNodes() (nodes []string, ok bool) {
-	if !s.State.LeadsSystem() {
-		return nil, false
-	}
-	groups := s.Survey.Groups()
-	return slices.DeleteFunc(s.State.Load().NodeIDs(), func(id string) bool { return !health.Down(groups, id) }), true
 }
