@@ -120,7 +120,7 @@ func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
 		c.log.Error("probes and metrics are unavailable: set http.listen to another address, or to off", "error", err)
 		return
 	}
-	c.console = console.New(c.dialLocal)
+	c.console = console.New(consoleNode{ports: c, Server: c.server.Get()})
 	conf.Console = c.console
 	c.http = httpserver.New(conf)
 	c.tasks.Go(func() {
@@ -129,6 +129,14 @@ func (c *clientPorts) openHTTP(addr string, conf httpserver.Config) {
 		}
 	})
 }
+
+// consoleNode implements [console.Node].
+type consoleNode struct {
+	*redisproto.Server
+	ports *clientPorts
+}
+
+func (n consoleNode) Dial(user, addr string) (net.Conn, error) { return n.ports.dialLocal(user, addr) }
 
 func (c *clientPorts) closeHTTP() {
 	if c.http != nil {

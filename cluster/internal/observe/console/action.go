@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -35,6 +36,9 @@ type outcome struct {
 
 var outcomeParams = []string{"done", "class", "at", "signature"}
 
+// subjectParams name what a page shows.
+var subjectParams = []string{"key", "name", "db", "generation"}
+
 // outcomeOf says that nothing was changed only if that is certain.
 func outcomeOf(done string, err error) outcome {
 	o := outcome{Class: "good", Text: done, AtMs: time.Now().UnixMilli()}
@@ -57,7 +61,7 @@ func outcomeOf(done string, err error) outcome {
 // sign keeps a link from making the console report an action that never happened.
 func (s *server) sign(q url.Values) string {
 	mac := hmac.New(sha256.New, s.secret)
-	for _, name := range []string{"done", "class", "at", "key", "name", "db"} {
+	for _, name := range append([]string{"done", "class", "at"}, subjectParams...) {
 		mac.Write([]byte(strconv.Quote(q.Get(name))))
 	}
 	return hex.EncodeToString(mac.Sum(nil)[:12])
@@ -72,34 +76,71 @@ func (s *server) outcomeIn(q url.Values) *outcome {
 	return &outcome{Class: q.Get("class"), Text: q.Get("done"), AtMs: at}
 }
 
-// serveAction returns the handler of a form. It redirects back to the form's page, which shows the outcome.
-func (s *server) serveAction(do action) http.HandlerFunc {
+// submissionTTL is how long a repeated submission of a form gets the outcome of the first.
+const submissionTTL = time.Minute
+
+// submission is the hash of a user, a path and a form, which includes the nonce that it was rendered with.
+type submission [sha256.Size]byte
+
+// once calls do unless the same form has just been submitted, as by a double click. The browser shows only the reply
+// to the last submission, which must therefore report what the first has done.
+func (s *server) once(user string, r *http.Request, do func() outcome) outcome {
+	if !r.Form.Has("nonce") {
+		return do()
+	}
+	id := submission(sha256.Sum256([]byte(user + " " + r.URL.Path + "?" + r.Form.Encode())))
+	s.mu.Lock()
+	first := s.submitted[id]
+	if first == nil {
+		first = sync.OnceValue(do)
+		s.submitted[id] = first
+		time.AfterFunc(submissionTTL, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			delete(s.submitted, id)
+		})
+	}
+	s.mu.Unlock()
+	return first()
+}
+
+// perform runs an action to its end, even if the browser disconnects, as it does before it submits a form again.
+func (s *server) perform(user string, r *http.Request, do action) outcome {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actionTimeout)
+	defer cancel()
+	u, err := s.connect(user, r.RemoteAddr) // a dedicated connection, so that the audit log names this browser
+	if err != nil {
+		return outcomeOf("", notApplied{err})
+	}
+	defer u.client.Close()
+	o := outcomeOf(do(&request{user: u, ctx: ctx, query: r.Form}))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.cache)
+	return o
+}
+
+// serveAction returns the handler of a page's forms. It redirects to a page that shows the outcome.
+func (s *server) serveAction(p page) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), actionTimeout)
-		defer cancel()
 		r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
 		if err := r.ParseForm(); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		name, _, _ := r.BasicAuth()
-		u, err := s.connect(name, r.RemoteAddr) // a dedicated connection, so that the audit log names this browser
-		done := ""
-		if err == nil {
-			defer u.client.Close()
-			done, err = do(&request{user: u, ctx: ctx, query: r.Form})
-		}
-		s.mu.Lock()
-		clear(s.cache)
-		s.mu.Unlock()
-		o := outcomeOf(done, err)
+		user, _, _ := r.BasicAuth()
+		o := s.once(user, r, func() outcome { return s.perform(user, r, p.act) })
+		path := p.then
 		back := url.Values{"done": {o.Text}, "class": {o.Class}, "at": {strconv.FormatInt(o.AtMs, 10)}}
-		for _, name := range []string{"key", "name", "db"} {
-			if v := r.Form.Get(name); v != "" {
-				back.Set(name, v)
+		if path == "" || o.Class != "good" {
+			path = r.URL.Path
+			for _, name := range subjectParams {
+				if v := r.Form.Get(name); v != "" {
+					back.Set(name, v)
+				}
 			}
 		}
 		back.Set("signature", s.sign(back))
-		http.Redirect(w, r, r.URL.Path+"?"+back.Encode(), http.StatusSeeOther)
+		http.Redirect(w, r, path+"?"+back.Encode(), http.StatusSeeOther)
 	}
 }

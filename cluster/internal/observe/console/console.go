@@ -26,26 +26,39 @@ type Console interface {
 	Close()
 }
 
+// Node is the node that serves the console.
+type Node interface {
+	// Dial connects to the node as an already authenticated user. addr is the browser's address for connections that
+	// perform actions, and "" for those that render pages.
+	Dial(user, addr string) (net.Conn, error)
+	// MayCall reports whether the ACL allows a user a call.
+	MayCall(user string, args [][]byte) (allowed, known bool)
+}
+
 type server struct {
-	dial   func(user, addr string) (net.Conn, error)
+	node   Node
 	mux    http.ServeMux
 	secret []byte // signs the outcomes of actions
 
-	mu    sync.Mutex
-	users map[string]*user      // connections to the node, by user name
-	cache map[string]cachedPage // rendered pages, by user and URL
+	mu        sync.Mutex
+	users     map[string]*user              // connections to the node, by user name
+	cache     map[string]cachedPage         // rendered pages, by user and URL
+	submitted map[submission]func() outcome // the recent actions
 }
 
 // tab is a link of the navigation bar.
-type tab struct{ Path, Text string }
+type tab struct {
+	Path, Text string
+	needs      string // the commands without which its page cannot be shown
+}
 
 var (
-	clusterTab    = tab{Path: "/", Text: "Overview"}
-	locksTab      = tab{Path: "/locks", Text: "Locks"}
-	sessionsTab   = tab{Path: "/sessions", Text: "Sessions"}
-	referencesTab = tab{Path: "/references", Text: "References"}
-	recordsTab    = tab{Path: "/records", Text: "Records"}
-	metricsTab    = tab{Path: "/hour", Text: "Metrics"}
+	clusterTab    = tab{Path: "/", Text: "Overview", needs: "PHONON.STATUS PHONON.MEMBERS PHONON.GROUPS"}
+	locksTab      = tab{Path: "/locks", Text: "Locks", needs: "LOCK.TOP"}
+	sessionsTab   = tab{Path: "/sessions", Text: "Sessions", needs: "SESSION.LIST"}
+	referencesTab = tab{Path: "/references", Text: "References", needs: "REF.LIST"}
+	recordsTab    = tab{Path: "/records", Text: "Records", needs: "REF.RECORDS"}
+	metricsTab    = tab{Path: "/hour", Text: "Metrics", needs: "PHONON.HISTORY"}
 	tabs          = []tab{clusterTab, locksTab, sessionsTab, referencesTab, recordsTab, metricsTab}
 )
 
@@ -54,7 +67,7 @@ var pages = map[string]page{
 	"/{$}":        {template: "overview", tab: clusterTab, read: readOverview},
 	"/node":       {template: "node", tab: clusterTab, kind: "Node", read: readNode, act: transferAllLeaderships},
 	"/group":      {template: "group", tab: clusterTab, kind: "Raft group", read: readGroup, act: transferLeader},
-	"/leave":      {template: "leave", tab: clusterTab, kind: "Remove node", read: readLeave, act: leave},
+	"/leave":      {template: "leave", tab: clusterTab, kind: "Remove node", read: readLeave, act: leave, then: "/"},
 	"/moves":      {template: "moves", tab: clusterTab, kind: "Placement", read: readMoves, act: controlMoves},
 	"/locks":      {template: "locks", tab: locksTab, read: readLocks},
 	"/lock":       {template: "lock", tab: locksTab, kind: "Lock", read: readLock, act: forceLock},
@@ -63,18 +76,23 @@ var pages = map[string]page{
 	"/references": {template: "references", tab: referencesTab, read: readReferences},
 	"/resource":   {template: "resource", tab: referencesTab, kind: "Resource", read: readResource},
 	"/records":    {template: "records", tab: recordsTab, read: readRecords},
-	"/record":     {template: "record", tab: recordsTab, kind: "Record", read: readRecord},
+	"/record":     {template: "record", tab: recordsTab, kind: "Record", read: readRecord, act: dropRecord},
 	"/hour":       {template: "hour", tab: metricsTab, read: readHour},
 }
 
-// New returns a console. dial connects to the node as an already authenticated user. addr is the browser's
-// address for connections that perform actions, and "" for those that render pages.
-func New(dial func(user, addr string) (net.Conn, error)) Console {
-	s := &server{dial: dial, secret: []byte(rand.Text()), users: map[string]*user{}, cache: map[string]cachedPage{}}
+// New returns the console of a node.
+func New(node Node) Console {
+	s := &server{
+		node:      node,
+		secret:    []byte(rand.Text()),
+		users:     map[string]*user{},
+		cache:     map[string]cachedPage{},
+		submitted: map[submission]func() outcome{},
+	}
 	for path, p := range pages {
 		s.mux.HandleFunc("GET "+path, s.servePage(p))
 		if p.act != nil {
-			s.mux.HandleFunc("POST "+path, s.serveAction(p.act))
+			s.mux.HandleFunc("POST "+path, s.serveAction(p))
 		}
 	}
 	s.mux.HandleFunc("GET /hour.json", s.serveJSON(func(r *request) (any, error) { return r.lastHour(r.ctx) }))

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"phonond/client/admin"
@@ -21,10 +22,16 @@ type l = []any
 // xssPayload is client-supplied text that must be HTML-escaped.
 const xssPayload = `<script>alert("x")</script>`
 
+// fakeNode is the address of a node that allows every call.
+type fakeNode string
+
+func (n fakeNode) Dial(_, _ string) (net.Conn, error)  { return net.Dial("tcp", string(n)) }
+func (fakeNode) MayCall(string, [][]byte) (bool, bool) { return true, true }
+
 func open(t *testing.T, replies map[string]any, options ...clienttest.Option) Console {
 	t.Helper()
 	node := clienttest.Start(t, replies, options...)
-	c := New(func(_, _ string) (net.Conn, error) { return net.Dial("tcp", node.Addr) })
+	c := New(fakeNode(node.Addr))
 	t.Cleanup(c.Close)
 	return c
 }
@@ -116,6 +123,8 @@ var samplePages = map[string][]string{
 	"/records?state=failing&prefix=%3Cscript%3E": {"Failing: resources that start with", "!<script>"},
 	"/record?name=x&generation=7":                {"Last error", `\x00\x80\u202e`, "9,000 bytes", "The payload is cut", "!the end"},
 	"/record?name=x&generation=8":                {"has no record with generation 8", "!Payload"},
+	"/record?name=x&generation=7&drop":           {"Drop generation 7 of"},
+	"/leave?name=nothing":                        {"no node with this name"},
 	"/record?name=x":                             {"must be a number"},
 	"/group?name=a":                              {"<dd>3", "<option>b-1</option>"},
 	"/group?name=nothing":                        {"There is no group"},
@@ -152,6 +161,9 @@ func TestPagesShowNodeRepliesAndEscapeHTML(t *testing.T) {
 	tested := map[string]bool{}
 	for address, wants := range samplePages {
 		get(t, c, address, append(wants, "!"+xssPayload)...)
+		if page := get(t, c, address); strings.Count(page, `method="post"`) != strings.Count(page, `name="nonce"`) {
+			t.Errorf("%s has a form without a nonce", address)
+		}
 		path, _, _ := strings.Cut(address, "?")
 		tested[path] = true
 	}
@@ -275,6 +287,39 @@ func TestRecordFiguresCoverAllDatabases(t *testing.T) {
 		l{"db", 1, "dead-letters", 2, "failing", 1, "oldest-record-ms", 5000, "oldest-completion-ms", 4000},
 	}}
 	get(t, open(t, replies), "/", "with 1 deadlock and 42 dead letters:", "<strong>42<", "<strong>31<", "<strong>7 s<", "<strong>4 s<")
+}
+
+// Two survivors report one loss of quorum, and a later leader reports a node again that has been down all along.
+func TestOutageThatSeveralNodesReportIsShownOnce(t *testing.T) {
+	down := func(at int64, node string) admin.Event {
+		return admin.Event{At: at, Node: node, What: "the node is down"}
+	}
+	group := func(at int64, what string) admin.Event {
+		return admin.Event{At: at, Group: "g", What: "group g " + what}
+	}
+	up := admin.Event{At: 7, Node: "c", What: "the node is up again"}
+	list, _ := events([]admin.NodeHistory{
+		{Node: "a", Events: []admin.Event{down(1, "c"), group(3, "has lost its quorum"), group(5, "has a quorum"), up}},
+		{Node: "b", Events: []admin.Event{group(2, "has lost its quorum"), group(4, "has a quorum"), down(6, "c"), down(8, "c")}},
+	}, "c")
+	var times []int64
+	for _, e := range list {
+		times = append(times, e.At)
+	}
+	if want := []int64{8, 7, 4, 2, 1}; !slices.Equal(times, want) {
+		t.Errorf("the events are those at %d, want %d", times, want)
+	}
+}
+
+func TestRepeatedSubmissionGetsTheFirstOutcome(t *testing.T) {
+	var calls atomic.Int64
+	c := open(t, map[string]any{"LOCK.FORCE": func([]string) any { return max(2-int(calls.Add(1)), 0) }})
+	for _, tt := range [][2]string{{"1", "released+by+force"}, {"1", "released+by+force"}, {"2", "Nothing+was+changed"}} {
+		w := post(c, "/lock", "same-origin", url.Values{"key": {"k"}, "token": {"7"}, "reason": {"stuck"}, "nonce": {tt[0]}})
+		if to := w.Header().Get("Location"); !strings.Contains(to, tt[1]) {
+			t.Errorf("nonce %s leads to %s, want %s", tt[0], to, tt[1])
+		}
+	}
 }
 
 func TestVerdictReflectsGroupHealth(t *testing.T) {

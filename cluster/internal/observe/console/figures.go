@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -77,12 +78,14 @@ func (o overview) Figures() []figure {
 		return f
 	}
 
+	held := counted("Locks held", "/locks?by=held", "locks", func(d admin.DatabaseStats) int64 { return d.Locks })
+	held.Note = cmp.Or(held.Note, "native or *.lock")
 	mirror := newFigure("Mirror lag", "/hour", lines.combined("mirror-lag", largest))
 	mirror.Value, mirror.Note = o.mirrorLag()
 	all := []figure{
 		sampled("Commands per second", "commands", "Unknown", sum, func(n int64) string { return count(n) }),
 		sampled("Latency p99", "command-p99", "No commands", largest, micros),
-		counted("Locks held", "/locks?by=held", "locks", func(d admin.DatabaseStats) int64 { return d.Locks }),
+		held,
 		counted("Waiters", "/locks?by=wanted", "lock-waiters", func(d admin.DatabaseStats) int64 { return d.Waiters }),
 		counted("Sessions", "/sessions", "sessions", nil),
 		mirror,

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"html/template"
@@ -27,6 +28,9 @@ var formats = template.FuncMap{
 	"count":        count,
 	"clip":         clip,
 	"sentence":     sentence,
+	"prose":        prose,
+	"nonce":        rand.Text,
+	"workerBadge":  workerBadge,
 	"reason":       reason,
 	"denied":       denied,
 	"lockLink":     lockLink,
@@ -40,6 +44,7 @@ var formats = template.FuncMap{
 	"recordArgs":   recordArguments,
 	"shellWord":    cli.ShellQuoteForPage,
 	"chartMinutes": func() []int64 { return []int64{5, 15, 60} },
+	"since":        func(unixMs int64) string { return duration(max(time.Since(time.UnixMilli(unixMs)), 0)) },
 	"seconds":      func(n int64) string { return millis(1000 * n) },
 	"ago": func(unix int64) string {
 		if unix == 0 {
@@ -168,8 +173,12 @@ func sentence(text string) template.HTML {
 	if text == "" {
 		return ""
 	}
-	text = template.HTMLEscapeString(strings.TrimSuffix(capitalized(oneLine(text)), ".") + ".")
-	return template.HTML(quotedCommand.ReplaceAllString(text, "<code>$1</code>"))
+	return prose(strings.TrimSuffix(capitalized(oneLine(text)), ".") + ".")
+}
+
+// prose renders a text whole, with its commands as code.
+func prose(text string) template.HTML {
+	return template.HTML(quotedCommand.ReplaceAllString(template.HTMLEscapeString(visible(text)), "<code>$1</code>"))
 }
 
 func capitalized(text string) string {
@@ -178,8 +187,6 @@ func capitalized(text string) string {
 	}
 	return strings.ToUpper(text[:1]) + text[1:]
 }
-
-func denied(err error) bool { return redis.HasErrorPrefix(err, "NOPERM") }
 
 // reason returns the cause of an error, without the client's classification.
 func reason(err error) string {

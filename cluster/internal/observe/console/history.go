@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"phonond/client/admin"
 )
@@ -90,19 +91,46 @@ func (r *request) eventLog(all []admin.NodeHistory, node string) eventLog {
 	return log
 }
 
+// outageOf returns the node or group whose outage an event begins or ends. subject is "" for any other event.
+func outageOf(e admin.Event) (subject string, begins bool) {
+	starts := func(text string) bool { return e.Outcome == "" && strings.HasPrefix(e.What, text) }
+	group := "group " + e.Group
+	switch {
+	case e.Node != "" && starts("the node is down"):
+		return "node " + e.Node, true
+	case e.Node != "" && (starts("the node is up again") || starts("the node was removed")):
+		return "node " + e.Node, false
+	case starts(group + " has lost its quorum"):
+		return group, true
+	case starts(group + " has a quorum"):
+		return group, false
+	}
+	return "", false
+}
+
 // events returns the events of a node, or of all nodes if node is "", newest first.
 func events(all []admin.NodeHistory, node string) (other, audit []admin.Event) {
 	list := slowEvents(all)
 	for _, n := range all {
 		for _, e := range n.Events {
-			e.Node = cmp.Or(e.Node, n.Node)
+			if subject, _ := outageOf(e); subject == "" { // a group's outage belongs to no node
+				e.Node = cmp.Or(e.Node, n.Node)
+			}
 			list = append(list, e)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b admin.Event) int { return cmp.Compare(b.At, a.At) })
-	for _, e := range list {
+	slices.SortStableFunc(list, func(a, b admin.Event) int { return cmp.Compare(a.At, b.At) })
+	ongoing := map[string]bool{} // by the subject of an outage
+	list = slices.DeleteFunc(list, func(e admin.Event) bool {
+		// Several nodes may report the start or the end of an outage. The earliest is the most accurate.
+		subject, begins := outageOf(e)
+		was, known := ongoing[subject]
+		ongoing[subject] = begins
+		return subject != "" && known && was == begins
+	})
+	for _, e := range slices.Backward(list) {
 		switch {
-		case node != "" && e.Node != node:
+		case node != "" && e.Node != node && (e.Node != "" || e.Group == ""):
 		case e.Outcome != "":
 			audit = append(audit, e)
 		default:

@@ -36,6 +36,9 @@ func (l lockRow) WaitedMs() int64 {
 // Others returns the number of holders after the first.
 func (l lockRow) Others() int { return max(l.HolderCount, len(l.Holders)) - 1 }
 
+// Blocked reports whether clients wait for a key that holds data, whose value names no owner.
+func (l lockRow) Blocked() bool { return !l.Native && l.HolderCount > 0 && len(l.Holders) == 0 }
+
 // Waiters returns the number of waiters.
 func (l lockRow) Waiters() int { return max(l.WaiterCount, len(l.Queue)) }
 
@@ -48,8 +51,8 @@ type lockOrder struct {
 var lockOrders = []lockOrder{
 	{
 		By:    admin.LongestHeld,
-		Text:  "All locks",
-		Empty: "No lock is held.",
+		Text:  "Longest held",
+		Empty: "No native lock, permit or *.lock key is held.",
 		rank:  lockRow.HeldMs,
 	},
 	{
@@ -86,21 +89,25 @@ func rowsOf(list []admin.LockInfo) []lockRow {
 
 // locks is the data of the lock list page.
 type locks struct {
-	Orders    []lockOrder
-	Order     lockOrder
-	Match     string // search text
-	Locks     table[lockRow]
-	OfClients *result[table[lockRow]] // the locks of clients whose names contain Match; nil for a pattern
-	Deadlocks *result[[]admin.Deadlock]
+	Orders     []lockOrder
+	Order      lockOrder
+	Locks      table[lockRow]
+	Deadlocks  *result[[]admin.Deadlock] // nil if the user may not list them
+	Search     *lockSearch               // if set, the fields above are not
+	Restricted bool                      // the user may lack permission for some locks
 }
 
 func readLocks(r *request) (any, error) {
-	l := locks{Orders: lockOrders, Match: r.query.Get("match")}
+	l := locks{Orders: lockOrders, Restricted: r.restricted("LOCK.INFO")}
 	defer r.parts.Wait()
-	if l.Match != "" {
-		return l.search(r)
+	if text := r.query.Get("match"); text != "" {
+		found, err := searchLocks(r, text)
+		l.Search = &found
+		return l, err
 	}
-	l.Deadlocks = fetch(r, r.Deadlocks)
+	if r.may("LOCK.DEADLOCKS") {
+		l.Deadlocks = fetch(r, r.Deadlocks)
+	}
 	by := cmp.Or(strings.ToUpper(r.query.Get("by")), admin.LongestHeld)
 	i := slices.IndexFunc(lockOrders, func(o lockOrder) bool { return o.By == by })
 	if i < 0 {
@@ -112,40 +119,20 @@ func readLocks(r *request) (any, error) {
 	return l, err
 }
 
-func (l locks) search(r *request) (any, error) {
-	pattern := l.Match
-	if !strings.ContainsAny(pattern, `*?[\`) {
-		pattern = "*" + pattern + "*"
-		l.OfClients = fetch(r, func(ctx context.Context) (table[lockRow], error) {
-			rows, err := r.topLocks(ctx, admin.TopQuery{
-				By:         admin.LongestHeld,
-				Count:      r.wanted("clients"),
-				Client:     l.Match,
-				MaxClients: 1,
-			})
-			return pageOfTop(r, "clients", rows), err
-		})
-	}
-	list, err := inAllDatabases(r.ctx, r, func(a admin.Admin) ([]admin.LockInfo, error) {
-		return a.Locks(r.ctx, admin.LockFilter{Match: pattern, Most: r.wanted("from")})
-	})
-	if len(list) <= r.rows { // a longer list is in scan order, which is the same for all its pages
-		slices.SortStableFunc(list, func(a, b admin.LockInfo) int { return strings.Compare(a.Key, b.Key) })
-	}
-	l.Locks = pageOfTop(r, "from", rowsOf(list))
-	return l, err
-}
-
 // lock is the data of the lock page.
 type lock struct {
 	admin.LockInfo
 	Grants    table[admin.Holder]
 	Waiters   table[admin.InLine]
 	Chosen    *admin.Holder // the holder that the page offers to force-release
-	Data      bool          // the key holds data
-	Elsewhere []int         // if the lock does not exist: the other databases in which it does
+	MayForce  bool
+	Data      bool  // the key holds data
+	Elsewhere []int // if the lock does not exist: the other databases in which it does
 	Audits    *result[table[admin.Audit]]
 }
+
+// Blocked is like [lockRow.Blocked].
+func (l lock) Blocked() bool { return lockRow{l.LockInfo}.Blocked() }
 
 // Taken returns how many permits of a semaphore are taken.
 func (l lock) Taken() (n int64) {
@@ -210,7 +197,8 @@ func readLock(r *request) (any, error) {
 	i := slices.IndexFunc(l.Holders, func(h admin.Holder) bool {
 		return strconv.FormatUint(h.Token, 10) == token
 	})
-	if i >= 0 && l.Forcible() {
+	l.MayForce = r.may("LOCK.FORCE", key, "1", "REASON", "any")
+	if i >= 0 && l.Forcible() && l.MayForce {
 		l.Chosen = &l.Holders[i]
 	}
 	return l, err

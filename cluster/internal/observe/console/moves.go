@@ -10,7 +10,9 @@ import (
 type moves struct {
 	admin.Places
 	ReplicasPaused bool
-	Blocked        bool // the system group cannot store changes
+	// Whether the user may pause or resume, whichever the page offers.
+	MayToggleKeys, MayToggleReplicas bool
+	Blocked                          bool // the system group cannot store changes
 }
 
 func readMoves(r *request) (any, error) {
@@ -22,7 +24,14 @@ func readMoves(r *request) (any, error) {
 	blocked := slices.ContainsFunc(status.Health, func(g admin.GroupHealth) bool {
 		return g.Group == "system" && !g.Writable
 	})
-	return moves{Places: places, ReplicasPaused: status.MembersPaused, Blocked: blocked}, err
+	toggle := map[bool]string{false: "PAUSE", true: "RESUME"}
+	return moves{
+		Places:            places,
+		ReplicasPaused:    status.MembersPaused,
+		MayToggleKeys:     r.may("PHONON.PLACE", toggle[places.Paused]),
+		MayToggleReplicas: r.may("PHONON.NODE", toggle[status.MembersPaused]),
+		Blocked:           blocked,
+	}, err
 }
 
 // controlMoves pauses or resumes key migration or replica changes.

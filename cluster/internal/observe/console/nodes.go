@@ -14,7 +14,7 @@ type group struct {
 	admin.Group
 	Members          []replicaView
 	Voters, VotersUp int
-	Candidates       []string // the nodes that can take over, best first
+	Candidates       []string // the nodes that can take over, best first; none if the user may not transfer leadership
 }
 
 // Quorum returns the number of voters that the group needs.
@@ -52,7 +52,9 @@ func readGroup(r *request) (any, error) {
 			away = append(away, v.Node)
 		}
 	}
-	g.Candidates = slices.Concat(home, away)
+	if r.may("PHONON.TRANSFER-LEADER", found.Group) {
+		g.Candidates = slices.Concat(home, away)
+	}
 	return g, nil
 }
 
@@ -65,9 +67,10 @@ func transferLeader(r *request) (string, error) {
 // node is the data of the node page.
 type node struct {
 	nodeView
-	Unavailable bool     // a group has no quorum
-	Restart     finding  // whether the node may be restarted
-	Leads       []string // the groups that the node leads
+	Unavailable bool    // a group has no quorum
+	Restart     finding // whether the node may be restarted
+	MayTransfer bool    // the node leads a group, and the user may change that
+	MayRemove   bool
 	Slow        []slowNode
 	Log         *result[eventLog]
 	Charts      chartQuery
@@ -92,7 +95,10 @@ func readNode(r *request) (any, error) {
 		return nil, fmt.Errorf("there is no node %q", r.query.Get("name"))
 	}
 
-	n := node{nodeView: t.nodeView(*m), Leads: ledBy(t.Groups, m.ID), Slow: slowOn(t.Slow, m.ID)}
+	n := node{nodeView: t.nodeView(*m), Slow: slowOn(t.Slow, m.ID)}
+	leads := ledBy(t.Groups, m.ID)
+	n.MayTransfer = len(leads) > 0 && r.may("PHONON.TRANSFER-LEADER", leads[0])
+	n.MayRemove = r.may("PHONON.NODE", removalVerb(t.state(m.ID)), m.ID)
 	n.Log = &result[eventLog]{value: r.eventLog(t.History.value, m.ID), Err: t.History.Err}
 	n.Charts = chartQuery{Node: m.ID, Section: resources, Minutes: r.chartQuery().Minutes}
 	n.history = slices.DeleteFunc(slices.Clone(t.History.value), func(h admin.NodeHistory) bool {
@@ -160,31 +166,4 @@ func transferAllLeaderships(r *request) (string, error) {
 		}
 	}
 	return "Transferred leadership of " + andList(names) + ".", nil
-}
-
-// leavePreview lists the replica changes that removing a node would cause.
-type leavePreview struct {
-	Node    string
-	Moves   []string
-	Refusal string // why the node may not leave now
-}
-
-func readLeave(r *request) (any, error) {
-	d := leavePreview{Node: r.query.Get("name")}
-	v, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", d.Node, "DRYRUN")
-	list, _ := v.([]any)
-	for _, line := range list {
-		if text := fmt.Sprint(line); isRefusal(text) {
-			d.Refusal = strings.TrimSuffix(text, ". Use --force to proceed anyway")
-		} else {
-			d.Moves = append(d.Moves, text)
-		}
-	}
-	return d, err
-}
-
-// leave makes a node leave the cluster. The server rejects this if it would reduce fault tolerance.
-func leave(r *request) (string, error) {
-	_, err := r.client.Do(r.ctx, "PHONON.NODE", "LEAVE", r.query.Get("name"))
-	return "The node is leaving. Do not shut it down until it has disappeared from the overview.", err
 }

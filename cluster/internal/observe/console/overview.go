@@ -26,6 +26,7 @@ type overview struct {
 	Deadlocks *result[[]admin.Deadlock]
 	Resources *result[[]admin.Resource]
 	Unclaimed *result[[]unclaimed]
+	failing   []admin.RecordInfo // read only if the status warns of them
 }
 
 func readOverview(r *request) (any, error) {
@@ -47,6 +48,17 @@ func readOverview(r *request) (any, error) {
 	})
 	var err error
 	o.topology, err = readTopology(r)
+	if slices.ContainsFunc(o.Status.Warnings, func(text string) bool { return parseWarning(text).failingRecords }) {
+		failing := fetch(r, func(ctx context.Context) ([]admin.RecordInfo, error) {
+			list, err := inAllDatabases(ctx, r, func(a admin.Admin) ([]admin.RecordInfo, error) {
+				return a.FailingRecords(ctx, admin.RecordFilter{Count: maxListed})
+			})
+			r.findWorkers(ctx, list)
+			return list, err
+		})
+		r.parts.Wait()
+		o.failing = failing.value
+	}
 	return o, err
 }
 
@@ -164,6 +176,9 @@ func (o overview) Findings() (list []finding) {
 			f.Link = recordsLink(admin.RecordDead, "")
 			f.LinkText = "View dead letters"
 		case w.failingRecords:
+			if !w.mismatch {
+				f.Text = failureSummary(o.failing)
+			}
 			f.Link = recordsLink(failingView, "")
 			f.LinkText = "View records"
 		case w.records:

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -48,6 +49,14 @@ var recordViews = []recordView{
 	},
 }
 
+// shows reports whether a record belongs to the view.
+func (v recordView) shows(r admin.RecordInfo) bool {
+	if v.Name == failingView {
+		return r.Attempts > 0 && r.State != admin.RecordDead
+	}
+	return v.Name == "" || v.Name == r.State
+}
+
 // restrictedScan is how many records of each group and database are searched for those that a user may read.
 const restrictedScan = 5000
 
@@ -57,37 +66,61 @@ type recordList struct {
 	Views   []tab
 	Prefix  string
 	Records table[admin.RecordInfo]
+	Missing string // says which workers the records lack
 	// Restricted is true if the user may lack permission for some keys. The node then hides records after it has cut
 	// the list, so a short list may be incomplete.
 	Restricted bool
 }
 
 func readRecords(r *request) (any, error) {
-	page := recordList{View: recordViews[0], Prefix: r.query.Get("prefix")}
-	for _, v := range recordViews {
-		if v.Name == r.query.Get("state") {
-			page.View = v
+	page := recordList{View: recordViews[0], Restricted: r.restricted("REF.INSPECT")}
+	if i := slices.IndexFunc(recordViews, func(v recordView) bool { return v.Name == r.query.Get("state") }); i >= 0 {
+		page.View = recordViews[i]
+	}
+	var list []admin.RecordInfo
+	var err error
+	for _, page.Prefix = range spellings(r.query.Get("prefix")) {
+		list, err = inAllDatabases(r.ctx, r, func(a admin.Admin) ([]admin.RecordInfo, error) { return page.read(r, a) })
+		if err != nil || len(list) > 0 {
+			break
 		}
+	}
+	for _, v := range recordViews {
 		page.Views = append(page.Views, tab{Path: recordsLink(v.Name, page.Prefix), Text: v.Text})
 	}
 
-	filter := admin.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
-	if _, err := r.Stats(r.ctx); denied(err) { // LOCK.STATS needs all keys
-		page.Restricted = true
-		filter.Count = restrictedScan
-	}
-	read := admin.Admin.Records
-	if page.View.Name == failingView {
-		filter.State = ""
-		read = admin.Admin.FailingRecords
-	}
-
-	list, err := inAllDatabases(r.ctx, r, func(a admin.Admin) ([]admin.RecordInfo, error) {
-		return read(a, r.ctx, filter)
+	inexact := func(record admin.RecordInfo) int { return min(len(record.Resource)-len(page.Prefix), 1) }
+	slices.SortFunc(list, func(a, b admin.RecordInfo) int {
+		return cmp.Or(inexact(a)-inexact(b), admin.CompareRecords(a, b))
 	})
-	slices.SortFunc(list, admin.CompareRecords)
+	r.findWorkers(r.ctx, list)
+	page.Missing = missingWorkers(list)
 	page.Records = pageOfTop(r, "from", list)
 	return page, err
+}
+
+// read lists the page's records in one database. It includes those of the resource that is named like the prefix,
+// however many others are older.
+func (page recordList) read(r *request, db admin.Admin) ([]admin.RecordInfo, error) {
+	filter := admin.RecordFilter{State: page.View.Name, Prefix: page.Prefix, Count: r.wanted("from")}
+	if page.Restricted {
+		filter.Count = restrictedScan
+	}
+	read := db.Records
+	if page.View.Name == failingView {
+		filter.State = ""
+		read = db.FailingRecords
+	}
+	list, err := read(r.ctx, filter)
+	if err != nil || page.Prefix == "" || !r.may("REF.INSPECT", page.Prefix) {
+		return list, err
+	}
+	exact, err := db.ResourceRecords(r.ctx, page.Prefix, r.wanted("from"))
+	return append(list, slices.DeleteFunc(exact, func(e admin.RecordInfo) bool {
+		return !page.View.shows(e) || slices.ContainsFunc(list, func(known admin.RecordInfo) bool {
+			return known.Resource == e.Resource && known.Generation == e.Generation
+		})
+	})...), err
 }
 
 // shownPayloadBytes is how much of a payload the record page shows.
@@ -96,24 +129,31 @@ const shownPayloadBytes = 8192
 // record is the data of the record page.
 type record struct {
 	admin.RecordInfo
-	Gone bool
-	Text string // the start of the payload
-	Cut  bool
+	Gone    bool
+	Text    string // the start of the payload
+	Cut     bool
+	Missing string // says that the record lacks a worker
+	// MayDrop is true for a dead letter that the user may drop, and Dropping if the page asks to confirm that.
+	MayDrop, Dropping bool
 	// Aggregator is set for an aggregator's record, unless the user may not run AGG.INFO.
 	Aggregator *admin.AggregatorInfo
 }
 
+// namedRecord returns the database, resource and generation that the request names.
+func (r *request) namedRecord() (db admin.Admin, name string, generation uint64, err error) {
+	db, err = r.database()
+	generation, invalid := strconv.ParseUint(r.query.Get("generation"), 10, 63)
+	if err == nil && invalid != nil {
+		err = errors.New("the generation must be a number")
+	}
+	return db, r.query.Get("name"), generation, err
+}
+
 func readRecord(r *request) (any, error) {
-	db, err := r.database()
+	db, name, generation, err := r.namedRecord()
 	if err != nil {
 		return nil, err
 	}
-	generation, err := strconv.ParseUint(r.query.Get("generation"), 10, 63)
-	if err != nil {
-		return nil, errors.New("the generation must be a number")
-	}
-
-	name := r.query.Get("name")
 	info, err := db.Record(r.ctx, name, generation)
 	if errors.Is(err, redis.Nil) {
 		return record{
@@ -122,16 +162,35 @@ func readRecord(r *request) (any, error) {
 		}, nil
 	}
 
+	list := []admin.RecordInfo{info}
+	r.findWorkers(r.ctx, list)
+	info = list[0]
+
 	shown := min(len(info.Payload), shownPayloadBytes)
 	// Whole pages pass through visible, but that is too late for a binary payload: by then, html/template has replaced
 	// its NUL bytes.
 	page := record{RecordInfo: info, Text: visible(string(info.Payload[:shown])), Cut: shown < len(info.Payload)}
 	if info.Type == admin.RecordTypeAggregator {
-		if aggregator, err := db.Aggregator(r.ctx, name); err == nil {
-			page.Aggregator = &aggregator
-		}
+		page.Aggregator = r.aggregator(db, name)
 	}
+	page.Missing = missingWorkers(list)
+	page.MayDrop = info.State == admin.RecordDead && r.may("REF.DROP", name, "1")
+	page.Dropping = page.MayDrop && r.query.Has("drop")
 	return page, err
+}
+
+// dropRecord deletes a dead letter. A retry gives a letter a new generation, so this cannot hit a record that has been
+// retried since the page was shown.
+func dropRecord(r *request) (string, error) {
+	db, name, generation, err := r.namedRecord()
+	if err != nil {
+		return "", notApplied{err}
+	}
+	dropped, err := db.DropRecord(r.ctx, name, generation)
+	if err == nil && !dropped {
+		err = refuse("the dead letter has since been retried or dropped")
+	}
+	return "The dead letter was dropped.", err
 }
 
 // recordBadge describes the state of a record.

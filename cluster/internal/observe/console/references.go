@@ -36,8 +36,9 @@ func (r *request) unclaimed(ctx context.Context, count int) ([]unclaimed, error)
 
 // references is the data of the page that lists the shared resources to which processes hold references.
 type references struct {
-	Resources table[admin.Resource]
-	Unclaimed *result[table[unclaimed]]
+	Resources  table[admin.Resource]
+	Unclaimed  *result[table[unclaimed]]
+	Restricted bool // the user may lack permission for some resources
 }
 
 func readReferences(r *request) (any, error) {
@@ -47,16 +48,19 @@ func readReferences(r *request) (any, error) {
 	})
 	defer r.parts.Wait()
 	list, err := r.topResources(r.ctx, r.wanted("from"))
-	return references{Resources: pageOfTop(r, "from", list), Unclaimed: pending}, err
+	return references{Resources: pageOfTop(r, "from", list), Unclaimed: pending, Restricted: r.restricted("REF.INFO")}, err
 }
 
 // resource is the data of the resource page.
 type resource struct {
 	admin.ReferenceInfo
-	Name    string
-	DB      int
-	Holders table[admin.ReferenceHolder]
-	Pending table[admin.CompletionInfo]
+	Name string
+	DB   int
+	// IsAggregator is true for an aggregator. Holders then has its workers, without its reference to itself.
+	IsAggregator bool
+	Aggregator   *admin.AggregatorInfo // nil if that could not be read
+	Holders      table[admin.ReferenceHolder]
+	Pending      table[admin.CompletionInfo]
 }
 
 func readResource(r *request) (any, error) {
@@ -68,11 +72,20 @@ func readResource(r *request) (any, error) {
 	slices.SortFunc(info.Processes, func(a, b admin.ReferenceHolder) int {
 		return cmp.Or(cmp.Compare(b.HeldMs, a.HeldMs), cmp.Compare(a.Process, b.Process))
 	})
-	return resource{
-		ReferenceInfo: info,
-		Name:          r.query.Get("name"),
-		DB:            db.DB(),
-		Holders:       pageOf(r, "holders", info.Processes),
-		Pending:       pageOf(r, "completions", info.Completions),
-	}, err
+	page := resource{ReferenceInfo: info, Name: r.query.Get("name"), DB: db.DB()}
+	page.IsAggregator = slices.ContainsFunc(info.Processes, admin.ReferenceHolder.IsAggregator)
+	if page.IsAggregator {
+		page.Aggregator = r.aggregator(db, page.Name)
+	}
+	page.Holders = pageOf(r, "holders", slices.DeleteFunc(info.Processes, admin.ReferenceHolder.IsAggregator))
+	page.Pending = pageOf(r, "completions", info.Completions)
+	return page, err
+}
+
+// aggregator describes an aggregator, for a page that can do without. It returns nil if that fails.
+func (r *request) aggregator(db admin.Admin, name string) *admin.AggregatorInfo {
+	if info, err := db.Aggregator(r.ctx, name); err == nil {
+		return &info
+	}
+	return nil
 }

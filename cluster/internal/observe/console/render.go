@@ -9,6 +9,7 @@ import (
 	"html/template"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -31,6 +32,7 @@ type page struct {
 	kind     string // what a page about one thing shows; "" for the page of a tab
 	read     func(*request) (any, error)
 	act      action // handles the page's forms; nil if it has none
+	then     string // the path of the page that follows a successful action; "" for this one
 }
 
 // view is the data of the template "page", which frames the content of every page.
@@ -39,6 +41,7 @@ type view struct {
 	Tab          tab
 	Kind, Name   string
 	User, Search string
+	MaySearch    bool
 	ReadAt       time.Time
 	Outcome      *outcome
 	Notice       string
@@ -63,6 +66,10 @@ func (p cachedPage) write(w http.ResponseWriter) {
 func (s *server) servePage(p page) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		user, _, _ := r.BasicAuth()
+		if open := (rights{node: s.node, name: user}).tabs(); r.URL.Path == "/" && len(open) > 0 && open[0] != clusterTab {
+			http.Redirect(w, r, open[0].Path, http.StatusSeeOther)
+			return
+		}
 		address := user + " " + r.URL.String()
 		began := time.Now()
 		s.mu.Lock()
@@ -101,16 +108,18 @@ func (s *server) servePage(p page) http.HandlerFunc {
 func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	q := hr.URL.Query()
 	user, _, _ := hr.BasicAuth()
+	rights := rights{node: s.node, name: user}
 	v := view{
-		User:    user,
-		Tabs:    tabs,
-		Tab:     p.tab,
-		Kind:    p.kind,
-		Name:    cmp.Or(q.Get("key"), q.Get("name")),
-		Search:  q.Get("match"),
-		ReadAt:  time.Now().UTC(),
-		Outcome: s.outcomeIn(q),
-		Charts:  p.tab == metricsTab || p.template == "node",
+		User:      user,
+		Tabs:      rights.tabs(),
+		MaySearch: rights.may("PING") && rights.may("LOCK.LIST", "0"),
+		Tab:       p.tab,
+		Kind:      p.kind,
+		Name:      cmp.Or(q.Get("key"), q.Get("name")),
+		Search:    q.Get("match"),
+		ReadAt:    time.Now().UTC(),
+		Outcome:   s.outcomeIn(q),
+		Charts:    p.tab == metricsTab || p.template == "node",
 	}
 
 	data, notice, err := s.read(hr, rows, p.read)
@@ -138,6 +147,9 @@ func (s *server) read(
 	if err != nil {
 		return nil, "", err
 	}
+	if !u.may("PING") {
+		return nil, "", errNoPing
+	}
 	ctx, cancel := context.WithTimeout(hr.Context(), readTimeout)
 	defer cancel()
 	r := &request{user: u, ctx: ctx, path: hr.URL.Path, query: hr.URL.Query(), rows: rows}
@@ -152,13 +164,22 @@ func (s *server) serveJSON(read func(*request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		data, _, err := s.read(r, pageRows, read)
 		if err != nil {
-			http.Error(w, reason(err), http.StatusBadGateway)
+			code := http.StatusBadGateway
+			if denied(err) {
+				code = http.StatusForbidden
+			}
+			http.Error(w, reason(err), code)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Cache-Control", "no-store")
 		json.NewEncoder(w).Encode(data) // an error means that the browser has disconnected
 	}
+}
+
+// MayCheckCluster reports whether the user may open the overview, and is on another page.
+func (v view) MayCheckCluster() bool {
+	return slices.Contains(v.Tabs, clusterTab) && (v.Kind != "" || v.Tab != clusterTab)
 }
 
 // Title returns the title of the browser's window.

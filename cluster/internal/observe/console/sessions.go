@@ -19,6 +19,7 @@ type holder struct {
 	Held       table[grant]
 	Awaited    table[wait]
 	Cut        bool // the client has more locks and waits than were read
+	Restricted bool // the user may lack permission for some keys
 	Sessions   *result[table[admin.SessionInfo]]
 	References *result[table[admin.HeldReference]]
 }
@@ -36,10 +37,25 @@ type wait struct {
 }
 
 func readHolder(r *request) (any, error) {
-	h := holder{Name: r.query.Get("name")}
-	if h.Name == "" {
+	if r.query.Get("name") == "" {
 		return nil, errors.New("missing name: give an owner, session id, address or connection name")
 	}
+	var h holder
+	var err error
+	for _, name := range spellings(r.query.Get("name")) {
+		if h, err = describeHolder(r, name); err != nil || h.exists() {
+			break
+		}
+	}
+	return h, err
+}
+
+func (h holder) exists() bool {
+	return len(h.Held.Rows)+len(h.Awaited.Rows)+len(h.Sessions.value.Rows)+len(h.References.value.Rows) > 0
+}
+
+func describeHolder(r *request, name string) (holder, error) {
+	h := holder{Name: name, Restricted: r.restricted("LOCK.INFO")}
 	h.Sessions = fetch(r, func(ctx context.Context) (table[admin.SessionInfo], error) {
 		list, err := r.OldestSessions(ctx, r.wanted("sessions"), h.Name)
 		return pageOfTop(r, "sessions", list), err
@@ -58,7 +74,7 @@ func readHolder(r *request) (any, error) {
 		MaxClients: r.wanted("waits"),
 	})
 	if err != nil {
-		return nil, err
+		return h, err
 	}
 
 	var waits []wait

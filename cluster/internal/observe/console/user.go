@@ -17,6 +17,7 @@ import (
 // user holds the connections that run with one user's ACL rights, and that user's cached history.
 type user struct {
 	admin.Admin
+	rights
 	client *client.Client
 
 	mu        sync.Mutex
@@ -55,12 +56,12 @@ func (s *server) connect(name, addr string) (*user, error) {
 		Addrs:    []string{"node:0"},
 		Timeout:  actionTimeout,
 		PoolSize: 12, // the reads of the front page run concurrently
-		Dial:     func(context.Context, string, string) (net.Conn, error) { return s.dial(name, addr) },
+		Dial:     func(context.Context, string, string) (net.Conn, error) { return s.node.Dial(name, addr) },
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &user{Admin: c.Admin(), client: c}, nil
+	return &user{Admin: c.Admin(), rights: rights{node: s.node, name: name}, client: c}, nil
 }
 
 // historyCacheTTL is how long the history is cached. Nodes add a sample every ten seconds.

@@ -2,14 +2,15 @@ package console
 
 import "strings"
 
-// The warnings of PHONON.STATUS, and the lines of a dry run, are plain text. The console chooses only links and colours
-// by their words.
+// The warnings of PHONON.STATUS, and the lines of a dry run, are plain text. The console chooses links and colours by
+// their words.
 
 // warning is what the text of a warning is about.
 type warning struct {
 	node, group                          string
 	degraded, starting, outage           bool
 	records, failingRecords, deadLetters bool
+	mismatch                             bool
 }
 
 func parseWarning(text string) warning {
@@ -21,6 +22,7 @@ func parseWarning(text string) warning {
 		outage:         strings.HasPrefix(rest, "has no leader") || strings.HasPrefix(rest, "cannot be "),
 		records:        strings.Contains(text, `"phononctl records"`),
 		failingRecords: strings.Contains(text, `"phononctl records --failing"`),
+		mismatch:       strings.HasPrefix(text, "a mismatch"),
 		deadLetters:    strings.Contains(text, `"phononctl records --state dead"`),
 	}
 	switch kind {

@@ -3,8 +3,18 @@
 {
   const interval = 3000, timeout = 12000, outdatedAfter = 15000
   const main = document.querySelector('main'), button = document.getElementById('live'), banner = document.getElementById('stale')
-  let readAt = Date.now() - Number(main.dataset.age), triedAt = Date.now(), loading = false, failed = false
+  let readAt = Date.now() - Number(main.dataset.age), triedAt = Date.now(), loading = false, failed = null
   let stopped = main.hasAttribute('data-once') // a search scans all keys, so it is repeated only on request
+
+  // The state to show, and its cause, by the status of a failed refresh.
+  const disconnected = ['Disconnected', 'Disconnected from the node']
+  const loggedOut = ['Logged out', 'Your user name or password is no longer valid: reload the page to log in']
+  const failures = {
+    401: loggedOut,
+    403: ['No access', 'The node refuses this browser: reload the page to see why'],
+    500: ['Error', 'The node could not render the page'],
+    503: ['Busy', 'The node has too many requests'],
+  }
 
   // pause returns why a refresh would disturb the user, or ''.
   const pause = () => {
@@ -17,12 +27,12 @@
   const show = () => {
     const age = Date.now() - readAt, seconds = Math.round(age / 1000), paused = pause()
     const old = seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
-    const [tone, state, why] = failed ? ['bad', 'Disconnected', 'Disconnected from the node'] : paused ? ['warn', 'Paused', paused] :
+    const [tone, state, why] = failed ? ['bad', ...failed] : paused ? ['warn', 'Paused', paused] :
       age > outdatedAfter ? ['warn', 'Waiting', 'Waiting for the node'] : main.dataset.failed ? ['bad', main.dataset.failed, ''] : ['good', 'Live', '']
     button.className = banner.className = tone
     button.textContent = `${state} · ${old} ago`
-    button.title = stopped ? 'Resume updates' : 'Pause updates'
-    const outdated = failed || age > outdatedAfter
+    button.title = failed === loggedOut ? 'Log in' : stopped ? 'Resume updates' : 'Pause updates'
+    const outdated = failed !== null || age > outdatedAfter
     document.body.classList.toggle('outdated', outdated)
     banner.hidden = !outdated
     banner.textContent = outdated ? `${why}. This page is ${old} old, and may be wrong.` : ''
@@ -42,18 +52,20 @@
 
   const refresh = async () => {
     loading = true
+    let status = 0
     try {
       const reply = await fetch(location.pathname + location.search, {signal: AbortSignal.timeout(timeout)})
-      if (!reply.ok) throw new Error(reply.status)
+      status = reply.status
+      if (!reply.ok) throw new Error(status)
       const next = new DOMParser().parseFromString(await reply.text(), 'text/html').querySelector('main')
-      failed = false
+      failed = null
       if (!pause()) {
         readAt = Date.now() - Number(next.dataset.age)
         replace(next)
         dispatchEvent(new Event('refreshed'))
       }
     } catch {
-      failed = true
+      failed = failures[status] ?? disconnected
     }
     loading = false
     triedAt = Date.now()
@@ -62,11 +74,19 @@
 
   const tick = () => {
     if (document.hidden) return
-    if (!loading && !pause() && Date.now() - triedAt >= interval - 100) refresh()
+    // Each further request with the old password would ask for a new one, and be logged as a failed login.
+    if (!loading && failed !== loggedOut && !pause() && Date.now() - triedAt >= interval - 100) refresh()
     show()
   }
   button.disabled = false
-  button.addEventListener('click', () => { stopped = !stopped; tick() })
+  button.addEventListener('click', () => {
+    if (failed === loggedOut) return location.reload()
+    stopped = !stopped
+    tick()
+  })
+  // A refresh would replace a form's nonce, and the second half of a double click could hit a button of the next page.
+  main.addEventListener('submit', () => { stopped = true })
+  main.addEventListener('click', e => { if (e.detail > 1 && e.target.closest('form button')) e.preventDefault() })
   document.addEventListener('visibilitychange', tick)
   document.addEventListener('selectionchange', show)
   setInterval(tick, 500)
