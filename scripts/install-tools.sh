@@ -65,11 +65,14 @@ if [ "${1-}" = try-packages ]; then
 	need debootstrap debootstrap
 	module setuptools wheel pip venv redis
 fi
-case "${1-}" in python | clients | updates)
+case "${1-}" in python | clients | updates | console)
 	if ! ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then
 		need postgresql initdb
 	fi
 	need mariadb-server mariadbd mariadb-install-db
+	;;
+esac
+case "${1-}" in python | clients | updates)
 	need mypy mypy
 	need pgbouncer pgbouncer
 	module flake8 redis gevent gunicorn psycopg psycopg_pool psycopg2 pymysql aiosqlite asyncpg django sqlalchemy
@@ -94,6 +97,7 @@ if [ "${1-}" = updates ]; then
 fi
 if [ "${1-}" = console ]; then
 	need chromium chromium
+	need util-linux setpriv
 	need nodejs node
 	need npm npm
 fi

@@ -1,18 +1,24 @@
 //go:build unix
 
-// Package console opens every page of the web console in a real browser: on a healthy cluster, with one node down,
-// without a quorum, and without permissions. The checks are in browser/check.mjs. With -cost, it measures the
-// console's CPU time instead. "make console" runs it.
+// Package console opens every page of the web console in a real browser, over TLS: on a healthy cluster, with one node
+// down, without a quorum, after its return, and as several users. The checks start in browser/check.mjs. With -cost, it
+// measures the console's CPU time instead. "make console" runs it.
 package console
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"time"
 
+	"phonond/cluster/shared/pki"
 	"phonond/scripts/harness/proctest"
 )
 
@@ -47,15 +53,25 @@ func Run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer mirror.Kill()
+	secure, err := certify(dir)
+	if err != nil {
+		return err
+	}
+	web := &http.Transport{TLSClientConfig: secure.Clone()}
 	options := proctest.Options{
 		Regions:  []proctest.Region{{Name: "east", Nodes: 3}, {Name: "west", Nodes: 2}},
 		Password: password,
-		Flags:    []string{"--resp-password=" + password, "--cluster-name=production"},
-		Config:   fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
+		TLS:      secure,
+		Flags: []string{
+			"--resp-password=" + password, "--cluster-name=production",
+			"--resp-tls-cert=" + filepath.Join(dir, "node.crt"), "--resp-tls-key=" + filepath.Join(dir, "node.key"),
+		},
+		Config: fmt.Sprintf("mirror:\n  west:\n    addresses: [%q]\n", mirror.Addr),
 	}
 	return proctest.With(ctx, options, func(c *proctest.Cluster) error {
+		console := site{Node: c.Node("east-1"), web: web}
 		if *cost {
-			return measure(ctx, c, *warmup)
+			return measure(ctx, c, console, *warmup)
 		}
 		stop, err := startWorkload(ctx, c.Nodes(), *readme == "")
 		if err != nil {
@@ -63,42 +79,73 @@ func Run(ctx context.Context, args []string) error {
 		}
 		defer stop()
 		proctest.Sleep(ctx, *warmup)
-		browse := func(stage string) error {
+		browse := func(stage string, env ...string) error {
+			began := time.Now()
 			cmd := exec.CommandContext(ctx, "node", "scripts/lab/e2e/console/browser/check.mjs", stage)
 			cmd.Stdout = os.Stdout
 			cmd.Stderr = os.Stderr
-			cmd.Env = append(os.Environ(), "CONSOLE=http://"+c.Node("east-1").HTTP, "PASSWORD="+password, "GUEST="+guestPassword,
+			cmd.Env = append(os.Environ(), "CONSOLE=https://"+console.HTTP, "RESP="+console.Addr(),
+				"CERTIFICATE="+filepath.Join(dir, "node.crt"), "NODE_EXTRA_CA_CERTS="+filepath.Join(dir, "ca.crt"),
+				"PASSWORD="+password, "GUEST="+guestPassword,
 				"PICTURES="+*pictures, "README="+*readme, fmt.Sprintf("SHORT=%t", *short))
+			cmd.Env = append(cmd.Env, env...)
 			if err := cmd.Run(); err != nil {
 				return fmt.Errorf("browser checks failed in stage %s: %w", stage, err)
 			}
+			fmt.Printf("%s: ok in %.0f s\n", stage, time.Since(began).Seconds())
 			return nil
 		}
 		if *readme != "" {
 			return browse("readme")
 		}
-		return checkStages(c, browse)
+		return errors.Join(checkHealthy(ctx, console, secure, browse), checkFailures(ctx, c, browse))
 	})
 }
 
-func checkStages(c *proctest.Cluster, browse func(stage string) error) error {
-	if err := checkPermissions(c.Node("east-1")); err != nil {
+// certify writes ca.crt, node.crt and node.key to dir, and returns the configuration of a client that trusts them.
+func certify(dir string) (*tls.Config, error) {
+	valid := pki.For(365 * 24 * time.Hour)
+	ca, _, err := pki.Open(filepath.Join(dir, "ca"), "console test", valid)
+	if err != nil {
+		return nil, err
+	}
+	if err := ca.Server(filepath.Join(dir, "node"), []string{"127.0.0.1"}, valid); err != nil {
+		return nil, err
+	}
+	pem, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(pem)
+	return &tls.Config{RootCAs: roots}, err
+}
+
+// browser runs a stage of browser/check.mjs, with further environment variables.
+type browser func(stage string, env ...string) error
+
+func checkHealthy(ctx context.Context, console site, secure *tls.Config, browse browser) error {
+	if err := errors.Join(addRoles(console.Node), plantSecrets(console.Node)); err != nil {
 		return err
 	}
-	for _, stage := range []struct {
-		name string
-		kill []string
-	}{{"healthy", nil}, {"degraded", []string{"west-2"}}, {"outage", []string{"east-2", "east-3", "west-1"}}} {
-		for _, id := range stage.kill {
-			if err := c.Kill(c.Node(id)); err != nil {
-				return err
-			}
-		}
-		began := time.Now()
-		if err := browse(stage.name); err != nil {
-			return err
-		}
-		fmt.Printf("%s: ok in %.0f s\n", stage.name, time.Since(began).Seconds())
+	stop, err := startWorkers(ctx, console.Addr(), secure)
+	if err != nil {
+		return err
 	}
-	return nil
+	defer stop()
+	return errors.Join(checkPermissions(console), browse("healthy"), checkSecrets(console))
+}
+
+// checkFailures kills one node, and then the quorum. All but the first node return.
+func checkFailures(ctx context.Context, c *proctest.Cluster, browse browser) error {
+	now := func(name string) string { return fmt.Sprint(name, "=", time.Now().UnixMilli()) }
+	degraded := now("DEGRADED_AT")
+	errs := []error{c.Kill(c.Node("west-2")), browse("degraded")}
+
+	quorum := []*proctest.Node{c.Node("east-2"), c.Node("east-3"), c.Node("west-1")}
+	outage := now("OUTAGE_AT")
+	errs = append(errs, c.Kill(quorum...), browse("outage"))
+
+	restarted := now("RESTARTED_AT")
+	if err := proctest.Parallel(len(quorum), func(i int) error { return quorum[i].StartAndWait(ctx) }); err != nil {
+		return errors.Join(append(errs, err)...)
+	}
+	return errors.Join(append(errs, browse("recovered", degraded, outage, restarted))...)
 }

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -24,8 +22,7 @@ const (
 
 // measure prints the CPU time of all nodes together: for an open front page on an idle cluster, and for one refresh
 // of each page on a full one.
-func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) error {
-	node := c.Node("east-1")
+func measure(ctx context.Context, c *proctest.Cluster, console site, warmup time.Duration) error {
 	proctest.Sleep(ctx, warmup)
 	// Short windows with and without a refresh alternate, so that the nodes' own activity cancels out.
 	var with, without, idle time.Duration
@@ -33,7 +30,7 @@ func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) err
 		used, took, err := cpuDuring(c, func() (err error) {
 			end := time.Now().Add(window)
 			if i%2 == 0 {
-				_, err = load(node, "/")
+				_, err = load(console, "/")
 			}
 			proctest.Sleep(ctx, time.Until(end))
 			return err
@@ -51,7 +48,7 @@ func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) err
 	closed := float64(without) / float64(idle)
 	fmt.Printf("an open front page costs %.2f %% of a CPU\n", 100*float64(with-without)/float64(refreshes*refreshInterval))
 
-	if err := populate(node); err != nil {
+	if err := populate(console.Node); err != nil {
 		return err
 	}
 	proctest.Sleep(ctx, 30*time.Second) // for the snapshots and garbage collections that follow
@@ -65,7 +62,7 @@ func measure(ctx context.Context, c *proctest.Cluster, warmup time.Duration) err
 		}
 		used, took, err := cpuDuring(c, func() (err error) {
 			for i := 0; i < refreshes && err == nil; i++ {
-				size, err = load(node, fmt.Sprint(path, separator, "uncached=", i))
+				size, err = load(console, fmt.Sprint(path, separator, "uncached=", i))
 			}
 			return err
 		})
@@ -123,22 +120,10 @@ func populate(node *proctest.Node) error {
 }
 
 // load returns the size of a page, which must have all its parts.
-func load(node *proctest.Node, path string) (size int, err error) {
-	r, err := http.NewRequest(http.MethodGet, "http://"+node.HTTP+path, nil)
-	if err != nil {
-		return 0, err
+func load(console site, path string) (size int, err error) {
+	page, err := console.request(path, "", "default", password)
+	if !strings.Contains(page, "</main>") || strings.Contains(page, "card failure") || strings.Contains(page, `class="unknown"`) {
+		return 0, errors.Join(err, fmt.Errorf("%s: %.3000s", path, page))
 	}
-	r.SetBasicAuth("default", password)
-	reply, err := http.DefaultTransport.RoundTrip(r)
-	if err != nil {
-		return 0, err
-	}
-	defer reply.Body.Close()
-	body, err := io.ReadAll(reply.Body)
-	page := string(body)
-	showsFailure := strings.Contains(page, "card failure") || strings.Contains(page, `class="unknown"`)
-	if reply.StatusCode != http.StatusOK || showsFailure {
-		return 0, fmt.Errorf("%s: %s: %.3000s", path, reply.Status, page)
-	}
-	return len(body), err
+	return len(page), err
 }

@@ -5,9 +5,8 @@ package console
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"net/url"
+	"os"
+	"regexp"
 	"strings"
 
 	"phonond/scripts/harness/proctest"
@@ -25,7 +24,7 @@ var permissions = []struct{ path, form, commands string }{
 	{"/hour", "", "phonon.history"},
 	{"/hour.json", "", "phonon.history"},
 	{"/charts.json", "", "phonon.history"},
-	{"/leave?name=east-1", "", "phonon.node|leave"},
+	{"/leave?name=east-1", "", "phonon.status phonon.node|leave"},
 	{"/moves", "", "phonon.place|list phonon.status"},
 	{"/locks", "", "lock.top lock.deadlocks"},
 	{"/locks?match=job", "", "lock.list lock.top"},
@@ -40,14 +39,16 @@ var permissions = []struct{ path, form, commands string }{
 	{"/group", "name=nothing&node=east-1", "phonon.transfer-leader"},
 	{"/node", "name=nothing", "phonon.groups phonon.transfer-leader"},
 	{"/leave", "name=nothing", "phonon.node|leave"},
+	{"/leave", "name=nothing&do=remove", "phonon.node|remove"},
+	{"/record", "name=nothing&generation=1", "ref.drop"},
 	{"/moves", "of=keys&do=go+on", "phonon.place|resume"},
 	{"/moves", "of=replicas&do=go+on", "phonon.node|resume"},
 }
 
 // checkPermissions requests each page and action as two users: one with exactly the listed permissions, who
 // must be accepted, and one without any, who must get NOPERM.
-func checkPermissions(node *proctest.Node) error {
-	admin, err := node.Dial()
+func checkPermissions(console site) error {
+	admin, err := console.Dial()
 	if err != nil {
 		return err
 	}
@@ -65,7 +66,7 @@ func checkPermissions(node *proctest.Node) error {
 			if _, err := admin.Must(rule...); err != nil {
 				return err
 			}
-			said, err := request("http://"+node.HTTP+r.path, r.form, user)
+			said, err := console.request(r.path, r.form, user, guestPassword)
 			if err != nil {
 				return err
 			}
@@ -78,25 +79,26 @@ func checkPermissions(node *proctest.Node) error {
 	return errors.Join(errs...)
 }
 
-// request returns the console's response to a user: the body, and the redirect target after an action.
-func request(address, form, user string) (string, error) {
-	method := http.MethodGet
-	if form != "" {
-		method = http.MethodPost
-	}
-	r, err := http.NewRequest(method, address, strings.NewReader(form))
+// addRoles creates users with the rules that the manual recommends, and a viewer who may read only app:*.
+func addRoles(node *proctest.Node) error {
+	manual, err := os.ReadFile("docs/operate/users.md")
 	if err != nil {
-		return "", err
+		return err
 	}
-	r.SetBasicAuth(user, guestPassword)
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	r.Header.Set("Sec-Fetch-Site", "same-origin")
-	reply, err := http.DefaultTransport.RoundTrip(r) // does not follow redirects
-	if err != nil {
-		return "", err
+	for _, user := range []struct{ name, role, more string }{
+		{name: "app", role: "an application"},
+		{name: "prometheus", role: "Prometheus"},
+		{name: "viewer", role: "a viewer of the console"},
+		{name: "app-viewer", role: "a viewer of the console", more: "resetkeys %R~app:* +info +debug"},
+	} {
+		row := regexp.MustCompile(`\| ` + user.role + " \\| `on >PASSWORD (.*)`").FindSubmatch(manual)
+		if row == nil {
+			return fmt.Errorf("the manual has no rules for %s", user.role)
+		}
+		rules := strings.Fields(strings.ReplaceAll(string(row[1]), `\|`, "|") + " " + user.more)
+		if _, err := node.Call(append([]string{"ACL", "SETUSER", user.name, "on", ">" + guestPassword}, rules...)...); err != nil {
+			return err
+		}
 	}
-	defer reply.Body.Close()
-	body, err := io.ReadAll(reply.Body)
-	to, _ := url.QueryUnescape(reply.Header.Get("Location"))
-	return string(body) + to, err
+	return nil
 }

@@ -50,6 +50,8 @@ func startWorkload(ctx context.Context, nodes []*proctest.Node, problems bool) (
 	}
 	if problems {
 		waits = append(waits, "orders shipping 0 SESSION shipping@east", "stock billing 0 SESSION billing@east") // a deadlock
+		waits = append(waits, "nightly-report cron-2 3600000", "imported cron-3 3600000", "app:export app-2 3600000",
+			secret+"-lock spy 3600000")
 	}
 	for i, wait := range waits {
 		connect(i, func(conn *proctest.Conn) error {
@@ -97,12 +99,25 @@ func initialState() [][]string {
 	return commands
 }
 
-// addProblems creates hostile names in database 0. In database 1, it creates an unclaimed completion, and a dead letter
-// with hostile text in its type, error and payload.
+// addProblems creates hostile names, and locks that are hard to find, in database 0. In database 1, it creates an
+// unclaimed completion, and a dead letter with hostile text in its type, error and payload.
 func addProblems(conn *proctest.Conn) error {
 	const resource, process, session = "Orders.17", "worker-6", "worker-6@east"
+	locks := [][]string{
+		{"SELECT", "0"}, {"SET", "nightly-report", "cron-1", "NX", "PX", "3600000"}, {"SET", "imported", "private value"},
+	}
+	names := []string{"report[2027-01]", `app\Jobs\SendMail`, "app:export", "twice", secret + "-lock", "tenant"}
+	for i := range 60 { // more than a page of names contain the last one
+		names = append(names, fmt.Sprint(i, "-tenant"))
+	}
+	for _, name := range names {
+		locks = append(locks, []string{"LOCK.ACQUIRE", name, "scheduler", "3600000"})
+	}
+	if _, err := conn.MustPipe(locks); err != nil {
+		return err
+	}
 	replies, err := conn.MustPipe([][]string{
-		{"SELECT", "0"}, {"SET", hostile + ".lock", hostile, "PX", "3600000"}, {"REF.ACQUIRE", "totals", hostile},
+		{"SET", hostile + ".lock", hostile, "PX", "3600000"}, {"REF.ACQUIRE", "totals", hostile},
 		{"SELECT", "1"}, {"SET", "Views.archive", "7"},
 		{"REF.ACQUIRE", "Views.archive", process, "SESSION", session}, {"REF.RELEASE", "Views.archive", process, "DEFER"},
 		{"REF.ACQUIRE", resource, process, "SESSION", session},

@@ -1,83 +1,12 @@
 // Opens every page of the console, tries its actions, and reports problems. ../console.go starts the cluster, and
 // runs this once for each stage.
-import { accessSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
-import { chromium } from 'playwright-core'
+import { asAdmin, browser, check, faults, look, patience, visit } from './harness.mjs'
+import { checkDoubleClick, checkSearch, checkWaiters } from './locks.mjs'
+import { checkOutageEvents, checkRemoval } from './nodes.mjs'
+import { checkAggregatorPages, checkDrop, checkErrors, checkWorkers } from './records.mjs'
+import { checkApplication, checkChangedPassword, checkPrometheus, checkViewer } from './users.mjs'
 
-const { CONSOLE, PASSWORD, GUEST, PICTURES, README, SHORT, CHROMIUM } = process.env
-const faults = []
-const fault = text => { faults.push(text); console.log('WRONG: ' + text) }
-
-function browserInPath() {
-  for (const dir of process.env.PATH.split(delimiter)) {
-    for (const name of ['chromium', 'chromium-browser', 'google-chrome']) {
-      try { accessSync(join(dir, name)); return join(dir, name) } catch { /* try the next path */ }
-    }
-  }
-  throw new Error('no chromium in PATH: install it, or name it in CHROMIUM')
-}
-
-const browser = await chromium.launch({
-  executablePath: CHROMIUM || browserInPath(),
-  args: ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run'],
-})
-
-// visit opens pages as a user, and records every error and every request to another host.
-async function visit(username, password, options, use) {
-  const context = await browser.newContext({ httpCredentials: { username, password }, ...options })
-  const page = await context.newPage()
-  page.on('pageerror', e => fault(`${page.url()}: ${e.message}`))
-  page.on('console', m => { if (m.type() === 'error') fault(`${page.url()} logs: ${m.text()}`) })
-  page.on('request', r => { if (!r.url().startsWith(CONSOLE) && !r.url().startsWith('data:')) fault(`${page.url()} requests ${r.url()}`) })
-  const open = async path => { await page.goto(CONSOLE + path); return page.locator('main').innerText() }
-  try {
-    await use(page, open)
-  } catch (e) {
-    fault(`${username} at ${page.url()}: ${e.message}`)
-  }
-  await context.close()
-}
-
-const check = (ok, text) => { if (!ok) fault(text) }
-
-// look checks a page's layout, and for injected scripts and text with too little contrast.
-async function look(page, name) {
-  const found = await page.evaluate(() => {
-    const wrong = []
-    if (document.documentElement.scrollWidth > innerWidth) wrong.push(`it is ${document.documentElement.scrollWidth} pixels wide, the window ${innerWidth}`)
-    if (document.querySelectorAll('h1').length !== 1) wrong.push('it must have exactly one h1')
-    if (document.querySelector('.top').offsetHeight > 100) wrong.push('its header has more than two lines')
-    for (const table of document.querySelectorAll('table')) {
-      if (table.checkVisibility() && table.offsetWidth > table.parentElement.clientWidth) wrong.push(`columns are cut off: ${table.innerText.slice(0, 40)}`)
-    }
-    if (document.body.innerText.includes('\u202e')) wrong.push('a name reverses its line')
-    if (window.hostile) wrong.push('a script in a client-supplied name was executed')
-    const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true })
-    const rgb = (colour, below) => {
-      canvas.fillStyle = below
-      canvas.fillRect(0, 0, 1, 1)
-      canvas.fillStyle = colour
-      canvas.fillRect(0, 0, 1, 1)
-      return [...canvas.getImageData(0, 0, 1, 1).data].slice(0, 3)
-    }
-    const light = c => c.map(v => v / 255).map(v => v <= 0.03928 ? v / 12.92 : ((v + 0.055) / 1.055) ** 2.4).reduce((sum, v, i) => sum + v * [0.2126, 0.7152, 0.0722][i], 0)
-    const dark = matchMedia('(prefers-color-scheme: dark)').matches
-    for (const e of document.querySelectorAll('body *')) {
-      if (![...e.childNodes].some(n => n.nodeType === 3 && n.data.trim()) || !e.checkVisibility()) continue
-      let paper = dark ? '#121212' : '#fff'
-      for (let up = e; up; up = up.parentElement) {
-        const own = getComputedStyle(up).backgroundColor
-        if (!own.endsWith(', 0)') && own !== 'transparent') { paper = own; break }
-      }
-      const [a, b] = [light(rgb(getComputedStyle(e).color, paper)), light(rgb(paper, paper))].sort((x, y) => y - x)
-      const contrast = (a + 0.05) / (b + 0.05)
-      if (contrast < 4.5) wrong.push(`"${e.textContent.trim().slice(0, 30)}" has a contrast of ${contrast.toFixed(1)}`)
-    }
-    return wrong.slice(0, 5)
-  })
-  for (const text of found) fault(`${name}: ${text}`)
-  if (PICTURES) await page.screenshot({ path: join(PICTURES, name + '.png'), fullPage: true })
-}
+const { PASSWORD, GUEST, README, SHORT } = process.env
 
 const dataPages = {
   locks: '/locks', wanted: '/locks?by=wanted', search: '/locks?match=worker-3', lock: '/lock?key=job%3A1', semaphore: '/lock?key=uploads', free: '/lock?key=nothing',
@@ -88,8 +17,7 @@ const pages = {
   overview: '/', metrics: '/hour', group: '/group?name=east', node: '/node?name=east-1', stopped: '/node?name=west-2', leave: '/leave?name=east-3', moves: '/moves',
   ...dataPages,
 }
-const views = SHORT === 'true' ? [[390, 'light']] : [[1440, 'light'], [1440, 'dark'], [390, 'light'], [390, 'dark']]
-const patience = { timeout: 60000 }
+const views = SHORT === 'true' ? [[390, 'light']] : [[1280, 'light'], [1280, 'dark'], [390, 'light'], [390, 'dark']]
 
 // lookAtAll checks every page in every view. judge checks the content of each page.
 async function lookAtAll(stage, username, password, judge) {
@@ -112,7 +40,6 @@ async function lookAtAll(stage, username, password, judge) {
   })))
 }
 
-const asAdmin = use => visit('default', PASSWORD, { viewport: { width: 1280, height: 900 } }, (page, open) => use(page, open, page.locator('main')))
 const awaitOverview = text => asAdmin(async (page, open, main) => { await open('/'); await main.getByText(text).waitFor(patience) }) // the page refreshes itself
 // On a busy machine a read can time out, and the next refresh succeeds.
 const loads = async (_, page) => {
@@ -120,7 +47,13 @@ const loads = async (_, page) => {
   await page.locator('main:not(:has(.failure, .unknown))').waitFor(patience)
 }
 const withText = judge => async (name, page) => judge(name, await page.locator('main').innerText())
-const claimsNothing = /Not held|No lock|No session|No resource|No process|No unclaimed|No records|No matching|It holds no|not waiting for/
+const claimsNothing = /Not held|No lock|No session|No resource|No process|No unclaimed|No records|No native|No matching|It holds no|not waiting for/
+
+async function checkEncryption(page, open) {
+  await open('/')
+  const protocol = await page.evaluate(() => location.protocol + performance.getEntriesByType('navigation')[0].nextHopProtocol)
+  check(protocol === 'https:h2', `the console is served by ${protocol}`)
+}
 
 async function checkRefresh(page, open, main) {
   const live = page.locator('#live'), refreshed = () => page.evaluate(() => new Promise(done => addEventListener('refreshed', () => done(), { once: true })))
@@ -257,7 +190,13 @@ const stages = {
     await visit('default', PASSWORD, { javaScriptEnabled: false }, async (page, open) => {
       for (const [path, text] of [['/', 'east-1'], ['/hour', 'The node has started'], ['/locks', 'job:1']]) check((await open(path)).includes(text), `${path} shows no ${text} without JavaScript`)
     })
-    for (const step of [checkRefresh, checkNavigation, checkCharts, checkEventMarks, checkActions]) await asAdmin(step)
+    // These lanes leave each other's data alone, and mostly wait for refreshes.
+    await Promise.all([
+      [checkRefresh, checkNavigation, checkCharts, checkEventMarks, checkActions],
+      [checkEncryption, checkSearch, checkWaiters, checkDoubleClick, checkWorkers, checkErrors, checkAggregatorPages],
+    ].map(async steps => { for (const step of steps) await asAdmin(step) }))
+    await Promise.all([checkViewer(), checkApplication(), checkPrometheus(), checkChangedPassword()])
+    await asAdmin(checkDrop)
   },
 
   async degraded() {
@@ -276,6 +215,11 @@ const stages = {
       check(!claimsNothing.test(text), `${name} claims that there is nothing: ${text.slice(0, 300)}`)
       check(!(name in dataPages) || text.includes('could not be loaded'), `${name} shows no error: ${text.slice(0, 300)}`)
     }))
+  },
+
+  async recovered() {
+    await asAdmin(checkOutageEvents)
+    await asAdmin(checkRemoval)
   },
 }
 
