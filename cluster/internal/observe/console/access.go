@@ -23,8 +23,11 @@ type rights struct {
 	name string
 }
 
-// may reports whether the user may make a call.
+// may reports whether the user may make a call. A command that takes no keys needs no arguments.
 func (u rights) may(call ...string) bool {
+	if len(call) == 1 {
+		return u.node.MayRun(u.name, strings.ToLower(call[0]))
+	}
 	args := make([][]byte, len(call))
 	for i, arg := range call {
 		args[i] = []byte(arg)

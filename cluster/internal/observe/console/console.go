@@ -31,7 +31,8 @@ type Node interface {
 	// Dial connects to the node as an already authenticated user. addr is the browser's address for connections that
 	// perform actions, and "" for those that render pages.
 	Dial(user, addr string) (net.Conn, error)
-	// MayCall reports whether the ACL allows a user a call.
+	// MayRun reports whether the ACL allows a user a command that takes no keys, and MayCall one with these arguments.
+	MayRun(user, command string) bool
 	MayCall(user string, args [][]byte) (allowed, known bool)
 }
 

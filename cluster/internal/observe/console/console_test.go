@@ -26,6 +26,7 @@ const xssPayload = `<script>alert("x")</script>`
 type fakeNode string
 
 func (n fakeNode) Dial(_, _ string) (net.Conn, error)  { return net.Dial("tcp", string(n)) }
+func (fakeNode) MayRun(_, _ string) bool               { return true }
 func (fakeNode) MayCall(string, [][]byte) (bool, bool) { return true, true }
 
 func open(t *testing.T, replies map[string]any, options ...clienttest.Option) Console {

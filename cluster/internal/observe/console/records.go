@@ -32,7 +32,7 @@ var recordViews = []recordView{
 	{
 		Name:  failingView,
 		Text:  "Failing",
-		About: "Failed at least once and will be tried again, or refused in the last 15 minutes",
+		About: "Failed and waiting for another attempt, or refused in the last 15 minutes",
 		Empty: "No failing records",
 	},
 	{

@@ -112,7 +112,7 @@ func (s *server) render(p page, hr *http.Request, rows int) ([]byte, error) {
 	v := view{
 		User:      user,
 		Tabs:      rights.tabs(),
-		MaySearch: rights.may("PING") && rights.may("LOCK.LIST", "0"),
+		MaySearch: rights.may("PING") && rights.may("LOCK.LIST"),
 		Tab:       p.tab,
 		Kind:      p.kind,
 		Name:      cmp.Or(q.Get("key"), q.Get("name")),

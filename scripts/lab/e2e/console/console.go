@@ -115,7 +115,7 @@ func certify(dir string) (*tls.Config, error) {
 	pem, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(pem)
-	return &tls.Config{RootCAs: roots}, err
+	return &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}, err
 }
 
 // browser runs a stage of browser/check.mjs, with further environment variables.

@@ -11,10 +11,10 @@ export async function checkWorkers(page, open, main) {
   ]) {
     await recordOf(main, resource, errorTime).getByText(worker, { exact: true }).waitFor(patience)
   }
-  const missing = 'No worker is known to run for the aggregator “signup_counts” and the type “Invoice”.'
+  const missing = 'No worker is known to run for the aggregator “signup_counts” and the type “go:Invoice:Invoice.”.'
   await main.getByText(missing).waitFor()
   await main.getByRole('link', { name: 'Invoice.2027-01' }).click()
-  await main.getByText('No worker is known to run for the type “Invoice”').waitFor()
+  await main.getByText('No worker is known to run for the type “go:Invoice:Invoice.”').waitFor()
   await main.locator('section', { hasText: 'Last error' }).getByText(errorTime).waitFor()
   await lookTwice(page, 'record-without-worker')
 
@@ -33,7 +33,7 @@ export async function checkErrors(page, open, main) {
   ]) {
     await open('/records?state=' + state)
     await recordOf(main, resource, error).getByText(errorTime).waitFor(patience)
-    await lookTwice(page, `records-${state}`)
+    if (resource === 'page_views') await lookTwice(page, `records-${state}`) // once for each list
     await recordOf(main, resource, error).getByRole('link').click()
     await main.locator('pre, footer', { hasText: error }).waitFor()
     await lookTwice(page, `record-${state}-${resource}`)
