@@ -51,7 +51,7 @@ type lockOrder struct {
 var lockOrders = []lockOrder{
 	{
 		By:    admin.LongestHeld,
-		Text:  "Longest held",
+		Text:  "Oldest",
 		Empty: "No native lock, permit or *.lock key is held.",
 		rank:  lockRow.HeldMs,
 	},
