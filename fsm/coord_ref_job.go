@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -85,7 +84,7 @@ func (j job) encode() string {
 	b = strconv.AppendInt(b, j.crashes, 10)
 	if j.failed != 0 {
 		b = strconv.AppendInt(append(b, '/'), j.failed, 10)
-		b = append(append(b, '/'), url.QueryEscape(j.session)...)
+		b = append(append(b, '/'), j.session...)
 	}
 	return string(append(append(b, ' '), j.err...))
 }
@@ -103,8 +102,7 @@ func jobOf(h object.Hash, prefix string) (j job, ok bool) {
 	}
 	text, j.err, _ = strings.Cut(text, " ")
 	j.crashes, text = cut(text, "/")
-	j.failed, text = cut(text, "/")
-	j.session, _ = url.QueryUnescape(text)
+	j.failed, j.session = cut(text, "/")
 	return j, ok
 }
 

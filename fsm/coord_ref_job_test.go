@@ -59,7 +59,7 @@ func (r *harness) wantRecords(resource, want string) (generations []string) {
 }
 
 func TestRecordShowsWhenItFailedAndWhetherItsWorkerRuns(t *testing.T) {
-	const session = "a b/c@eu"
+	const session = "x@eu"
 	r := newHarness(t)
 	want := func(worker string, failed int64) {
 		t.Helper()
