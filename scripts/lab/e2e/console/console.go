@@ -133,18 +133,18 @@ func checkHealthy(ctx context.Context, console site, secure *tls.Config, browse 
 	return errors.Join(checkPermissions(console), browse("healthy"), checkSecrets(console))
 }
 
-// checkFailures kills one node, and then the quorum. All but the first node return.
+// checkFailures kills one node, and then the quorum. All nodes but east-3 return.
 func checkFailures(ctx context.Context, c *proctest.Cluster, browse browser) error {
 	now := func(name string) string { return fmt.Sprint(name, "=", time.Now().UnixMilli()) }
 	degraded := now("DEGRADED_AT")
 	errs := []error{c.Kill(c.Node("west-2")), browse("degraded")}
 
-	quorum := []*proctest.Node{c.Node("east-2"), c.Node("east-3"), c.Node("west-1")}
 	outage := now("OUTAGE_AT")
-	errs = append(errs, c.Kill(quorum...), browse("outage"))
+	errs = append(errs, c.Kill(c.Node("east-2"), c.Node("east-3"), c.Node("west-1")), browse("outage"))
 
 	restarted := now("RESTARTED_AT")
-	if err := proctest.Parallel(len(quorum), func(i int) error { return quorum[i].StartAndWait(ctx) }); err != nil {
+	back := []string{"east-2", "west-1", "west-2"}
+	if err := proctest.Parallel(len(back), func(i int) error { return c.Node(back[i]).StartAndWait(ctx) }); err != nil {
 		return errors.Join(append(errs, err)...)
 	}
 	return errors.Join(append(errs, browse("recovered", degraded, outage, restarted))...)

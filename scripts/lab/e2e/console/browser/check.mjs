@@ -2,7 +2,7 @@
 // runs this once for each stage.
 import { asAdmin, browser, check, faults, look, patience, visit } from './harness.mjs'
 import { checkDoubleClick, checkSearch, checkWaiters } from './locks.mjs'
-import { checkOutageEvents, checkRemoval } from './nodes.mjs'
+import { checkOutageEvents, checkRefusedRemoval, checkRemoval } from './nodes.mjs'
 import { checkAggregatorPages, checkDrop, checkErrors, checkWorkers } from './records.mjs'
 import { checkApplication, checkChangedPassword, checkPrometheus, checkViewer } from './users.mjs'
 
@@ -206,6 +206,7 @@ const stages = {
       check(/CPU\s+Unknown/.test(await open('/node?name=west-2')), 'a node that is down shows a current CPU figure')
       await main.locator('.chart').first().waitFor(patience) // its history outlives it
     })
+    await asAdmin(checkRefusedRemoval)
     if (SHORT !== 'true') await lookAtAll('degraded', 'default', PASSWORD, loads)
   },
 

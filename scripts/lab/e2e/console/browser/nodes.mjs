@@ -1,4 +1,4 @@
-// What the console says after an outage, and the removal of the node that has not returned.
+// What the console says after an outage, and the removal of nodes that are down.
 import { check, lookTwice, patience } from './harness.mjs'
 
 const { DEGRADED_AT, OUTAGE_AT, RESTARTED_AT } = process.env
@@ -34,11 +34,19 @@ export async function checkOutageEvents(page, open, main) {
 }
 
 export async function checkRemoval(page, open, main) {
-  await open('/node?name=west-2')
+  await open('/node?name=east-3')
   await page.getByRole('link', { name: 'Remove…' }).click(patience)
   await main.getByText('It can never return with its data directory').waitFor(patience)
   await lookTwice(page, 'remove')
-  await page.getByRole('button', { name: 'Remove west-2' }).click()
-  await main.getByText('Node west-2 was removed from the cluster.').waitFor(patience)
+  await page.getByRole('button', { name: 'Remove east-3' }).click()
+  await main.getByText('Node east-3 was removed from the cluster.').waitFor(patience)
   await main.getByText('All 4 nodes are up').waitFor(patience)
+}
+
+// The region of west-2 cannot do without it.
+export async function checkRefusedRemoval(page, open, main) {
+  await open('/leave?name=west-2')
+  await main.getByText('phononctl node remove --force west-2').waitFor(patience)
+  check(await main.locator('form').count() === 0, 'a removal is offered that would be refused')
+  await lookTwice(page, 'remove-refused')
 }
