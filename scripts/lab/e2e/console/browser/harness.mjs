@@ -69,6 +69,7 @@ export async function look(page, name) {
     const cells = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT), range = document.createRange()
     while (cells.nextNode()) {
       const text = cells.currentNode
+      if (innerWidth < 600 && text.parentElement.closest('td.name')) continue // the room for names depends on the font
       for (const word of text.data.matchAll(/\S+/g)) {
         if (word[0].length > (innerWidth < 600 ? 12 : 32)) continue // a long name may have to be broken
         for (const part of word[0].matchAll(/\w{2,}/g)) {
