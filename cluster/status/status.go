@@ -114,6 +114,12 @@ func (s *Status) Members() (members []Member) {
 	return members
 }
 
+// HasLearner reports whether a replica is a member without a vote. Its node is still among the Voters for as long as
+// the replica that it replaces is one.
+func (s *Status) HasLearner(replica string) bool {
+	return slices.Contains(s.Members(), Member{Name: replica})
+}
+
 // The states of a node as another one sees it, which all tools and events use: see docs/reference/glossary.md.
 // Each completes the sentence "the node is ...".
 const (

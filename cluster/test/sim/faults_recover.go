@@ -276,10 +276,12 @@ func (r *run) redundant() bool {
 		}
 		// Only the leader's configuration is certainly current: a lagging replica may still see itself as a
 		// voter.
-		voters, here := r.status(leader, group).Voters, 0
+		latest := r.status(leader, group)
+		voters, here := latest.Voters, 0
 		for _, name := range voters {
 			// A replica that lacks the latest configuration cannot help to elect a leader under it.
-			if s := r.status(name, group); s.Leader == leader && slices.Equal(s.Voters, voters) {
+			s := r.status(name, group)
+			if s.Leader == leader && slices.Equal(s.Voters, voters) && !latest.HasLearner(s.Replica) {
 				here++
 			}
 		}

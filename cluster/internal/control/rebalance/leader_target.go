@@ -49,7 +49,7 @@ func chooseTarget(
 			continue
 		}
 		for _, s := range all {
-			if s.Group != mine.Group {
+			if s.Group != mine.Group || mine.HasLearner(s.Replica) {
 				continue
 			}
 			if err := cmp.Or(checkDisk(id, s, worst), checkUpToDate(id, s, mine)); err != nil {

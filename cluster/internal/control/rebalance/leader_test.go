@@ -79,6 +79,15 @@ func TestTargetIsFirstOtherVoterWithBestDisk(t *testing.T) {
 	}
 }
 
+func TestNodeIsNoTargetWhileOnlyItsLostReplicaVotes(t *testing.T) {
+	repairing := leading
+	repairing.Replicas = []string{"eu1", "eu2", "eu3", "eu2#4"}
+	nodes := fakeProber{"eu2": func(c *candidate) { c.Replica = "eu2#4" }}
+	if got, err := chooseTarget(nodes, "eu1", repairing, []string{"eu2", "eu3"}, status.SpaceOK); got != "eu3" {
+		t.Errorf("got %q, %v; want eu3", got, err)
+	}
+}
+
 func TestUnfitTargetIsRefusedWithReason(t *testing.T) {
 	for reason, impair := range map[string]func(*candidate){
 		"its disk is":     lowDisk,
