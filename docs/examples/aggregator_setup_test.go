@@ -82,7 +82,7 @@ func (m *mariaDBServer) start() (err error) {
 	if m.dir, err = os.MkdirTemp("", "phonond-mariadb-"); err != nil {
 		return err
 	}
-	cmd := exec.Command("/usr/sbin/mariadbd", "--no-defaults", "--datadir="+m.dir, "--socket="+m.dir+"/s",
+	cmd := exec.Command("/usr/sbin/mariadbd", "--no-defaults", "--datadir="+m.dir, "--tmpdir="+m.dir, "--socket="+m.dir+"/s",
 		"--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=4M", "--character-set-server=utf8mb4")
 	if os.Geteuid() == 0 {
 		cmd.Args = append(cmd.Args, "--user=root")

@@ -113,7 +113,7 @@ def _oracle_data() -> str:
         "CREATE USER ''@localhost;\n"  # drivers log in under the name of the system's user
         "GRANT ALL ON *.* TO ''@localhost WITH GRANT OPTION;\n")
     subprocess.run([PREFIX + "/bin/mysqld", *_MYSQL_OPTIONS, *_ORACLE_OPTIONS, "--initialize-insecure",
-                    f"--datadir={directory}/data", f"--init-file={directory}/init.sql"],
+                    f"--datadir={directory}/data", f"--tmpdir={directory}", f"--init-file={directory}/init.sql"],
                    check=True, stderr=subprocess.DEVNULL)
     return directory + "/data"
 
@@ -128,7 +128,8 @@ def start_mysql(case: unittest.TestCase) -> Dict[str, Any]:
         os.makedirs(directory + "/data/test")
         command = ["/usr/sbin/mariadbd", *_MYSQL_OPTIONS, "--skip-grant-tables", "--innodb-log-file-size=4M"]
     server = subprocess.Popen(
-        [*command, f"--datadir={directory}/data", f"--socket={directory}/socket", "--skip-networking"],
+        [*command, f"--datadir={directory}/data", f"--socket={directory}/socket", "--skip-networking",
+         f"--tmpdir={directory}"],  # a server that starts deletes the temporary tables that it finds there
         stderr=subprocess.DEVNULL)
     case.addCleanup(server.wait)
     case.addCleanup(server.kill)

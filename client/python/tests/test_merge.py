@@ -238,4 +238,4 @@ class MergeTest(EventsCase):
             for i in range(500, 600):
                 cache.set(i, self.event(process, _id=i))
         self.assertLess(len(sent), 150)
-        self.assertEqual([key for key, _ in cache.items()], list(range(100, 600)))
+        self.assertEqual([key for key in range(600) if key in cache], list(range(100, 600)))

@@ -59,7 +59,7 @@ func (m *MariaDB) Start(ctx context.Context) error {
 	defer log.Close() // the child process has its own copy of the descriptor
 	cmd := exec.Command("/usr/sbin/mariadbd", "--no-defaults", "--datadir="+m.dir, "--socket="+m.Socket,
 		"--skip-networking", "--skip-grant-tables", "--character-set-server=utf8mb4", "--innodb-log-file-size=4M",
-		"--innodb-flush-log-at-trx-commit=2")
+		"--innodb-flush-log-at-trx-commit=2", "--tmpdir="+m.dir) // a server that starts deletes others' temporary tables
 	if os.Geteuid() == 0 {
 		cmd.Args = append(cmd.Args, "--user=root")
 	}
