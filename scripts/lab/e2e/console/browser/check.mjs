@@ -219,8 +219,7 @@ const stages = {
   },
 
   async recovered() {
-    await asAdmin(checkOutageEvents)
-    await asAdmin(checkRemoval)
+    await Promise.all([checkOutageEvents, checkRemoval].map(asAdmin))
   },
 }
 

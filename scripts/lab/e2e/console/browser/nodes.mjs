@@ -5,19 +5,21 @@ const { DEGRADED_AT, OUTAGE_AT, RESTARTED_AT } = process.env
 const day = 86_400_000
 
 export async function checkOutageEvents(page, open, main) {
-  await open('/hour')
+  await open('/hour?node=east-1') // its list is short, and has the events of groups
   await main.getByText('Group east has a quorum and a leader again').waitFor(patience)
   await lookTwice(page, 'recovered-metrics')
-  const events = [], list = main.locator('#events > section').first()
+  await open('/hour')
+  const rows = new Set() // a new event moves a row to the next page
+  const list = main.locator('#events > section').first()
   for (;;) {
-    for (const [time, node, text] of (await list.locator('tbody tr').allInnerTexts()).map(row => row.split('\t'))) {
-      const ago = (Date.now() - Date.parse(`1970-01-01T${time.slice(0, 8)}Z`)) % day
-      events.push({ at: Date.now() - ago, text: `${node} ${text}` })
-    }
+    for (const row of await list.locator('tbody tr').allInnerTexts()) rows.add(row)
     const [next] = await list.getByRole('link', { name: 'Next' }).evaluateAll(links => links.map(a => a.getAttribute('href')))
     if (!next) break
     await open(next)
   }
+  const now = Date.now()
+  const events = [...rows].map(row => row.split('\t')).map(([time, node, text]) =>
+    ({ at: now - (now - Date.parse(`1970-01-01T${time.slice(0, 8)}Z`)) % day, text: `${node} ${text}` }))
 
   // An event shows whole seconds, and is dated no earlier than the survey before it.
   const early = 4000, late = 10000
