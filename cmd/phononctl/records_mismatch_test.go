@@ -128,7 +128,7 @@ func (w worker) follow(text string, wants ...string) (stdout string) {
 // wantShown checks that status leads to a mismatch's error.
 func (w worker) wantShown(name, text string) {
 	w.Helper()
-	status := expect(w.T, "", "status", exitOK, "a mismatch holds up 1 resource", "!workers fail to store")
+	status := expect(w.T, "", "status", exitOK, "a mismatch holds up 1 resource", "!storing the records")
 	_, warning, _ := strings.Cut(strings.Join(strings.Fields(status), " "), "a mismatch")
 	w.follow(advisedCommand.FindString(warning), name, text, `"phononctl records resolve --db`)
 }
@@ -154,7 +154,7 @@ func TestOperatorResolvesEachMismatchAsAdvised(t *testing.T) {
 			w.do("FLUSHALL")
 			w.session = w.do("SESSION.OPEN", "600000").Str
 			test(w)
-			expect(t, "", "status", exitOK, "!mismatch", "!workers fail to store")
+			expect(t, "", "status", exitOK, "!mismatch", "!storing the records")
 			expect(t, "", "records --failing", exitOK, "!MISMATCH")
 		})
 	}

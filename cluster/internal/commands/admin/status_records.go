@@ -80,7 +80,7 @@ func recordWarnings(groups []health.GroupView, replies map[string]map[string]rec
 	}
 	if all.Failing > all.Mismatched {
 		list = append(list, fmt.Sprintf(
-			`workers fail to store the records of %s, and keep trying: "phononctl records --failing" shows the errors`,
+			`storing the records of %s has failed: "phononctl records --failing" shows the errors`,
 			count(all.Failing-all.Mismatched, "resource")))
 	}
 	if all.OldestCompletion > lateCompletion {
