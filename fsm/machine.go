@@ -142,7 +142,8 @@ type machine struct {
 	appendBuffers appendBuffers // spare capacity of the strings that this entry has appended to
 	sharedVersion uint64        // collections stored up to this version may share tree nodes: see [edit]
 
-	expiredKeys int64 // number of expired keys, for INFO
+	expiredKeys int64        // number of expired keys, for INFO
+	resumptions []Resumption // see [Position.Resumptions]
 }
 
 // recentDigests is the number of past digests that a machine keeps for comparison with the leader's.

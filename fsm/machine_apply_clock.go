@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"slices"
+
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/cowtree"
 	"phonond/fsm/internal/dict"
@@ -51,6 +53,7 @@ func (m *machine) advance(e *oplog.Entry, term uint64) {
 		m.slew = 0
 		if ahead > 0 {
 			m.wall = e.Wall
+			m.noteResumption()
 			return
 		}
 	}
@@ -64,6 +67,22 @@ func (m *machine) advance(e *oplog.Entry, term uint64) {
 	}
 	m.wall += passed + step
 }
+
+// Resumption is a moment at which the group went on under a new leader, and its wall time jumped forward.
+type Resumption struct {
+	Epoch, StateVersion uint64 // before that leader's first write
+	Wall                int64  // after the jump
+}
+
+// maxResumptions is how many a machine remembers.
+const maxResumptions = 64
+
+func (m *machine) noteResumption() {
+	kept := m.resumptions[max(len(m.resumptions)-maxResumptions+1, 0):]
+	m.resumptions = append(slices.Clip(kept), Resumption{Epoch: m.epoch, StateVersion: m.version, Wall: m.wall})
+}
+
+func (m *machine) Resumptions() []Resumption { return m.resumptions }
 
 func (m *machine) expired(e *record) bool { return e.more != nil && m.instant().Passed(e.more.expiry) }
 

@@ -84,6 +84,8 @@ type Position interface {
 	Digest() uint64
 	// StateVersion returns a counter that increases with every write to any key.
 	StateVersion() uint64
+	// Resumptions returns the latest ones among the entries that this replica has applied. Snapshots do not have them.
+	Resumptions() []Resumption
 	// LastToken returns the highest fencing token so far.
 	LastToken() uint64
 	// Clock returns the cluster clock in ms.

@@ -213,7 +213,7 @@ func TestMirrorLeavesStateOKWhileTargetHangs(t *testing.T) {
 // The cluster's data directories were rolled back, so the target holds changes that the cluster never made.
 func TestTargetAheadOfClusterIsResynced(t *testing.T) {
 	t.Parallel()
-	rollBack := func(t *testing.T) *mirrored {
+	rollBack := func(t *testing.T, newWrites int) *mirrored {
 		n := newMirrored(t)
 		kept := len(n.c.entries)
 		for i := range 10 {
@@ -225,7 +225,10 @@ func TestTargetAheadOfClusterIsResynced(t *testing.T) {
 		n.c.entries = n.c.entries[:kept]
 		n.c.term++
 		n.c.ahead = time.Hour.Milliseconds()
-		n.c.do(0, "SET", "k.0", "2")
+		n.c.began = n.c.began.Add(-time.Millisecond) // the wall time jumps only once the clock advances
+		for range newWrites {
+			n.c.do(0, "SET", "k.0", "2")
+		}
 		return n.restartWith(Target{})
 	}
 	expectRefusalUntilConfirmed := func(n *mirrored) {
@@ -242,11 +245,15 @@ func TestTargetAheadOfClusterIsResynced(t *testing.T) {
 	}
 	t.Run("on request", func(t *testing.T) {
 		t.Parallel()
-		expectRefusalUntilConfirmed(rollBack(t))
+		expectRefusalUntilConfirmed(rollBack(t, 1))
+	})
+	t.Run("also if the cluster has passed it before the first look", func(t *testing.T) {
+		t.Parallel()
+		expectRefusalUntilConfirmed(rollBack(t, 50))
 	})
 	t.Run("not because the cluster has passed it", func(t *testing.T) {
 		t.Parallel()
-		n := rollBack(t)
+		n := rollBack(t, 1)
 		await(t, "the first look at the cursor", func() bool {
 			return n.redis.do(0, "HGET", n.cursorKey("east"), "epoch") != "1" || n.Status()[0].State == Refused
 		})

@@ -1,6 +1,7 @@
 package mirrortoredis
 
 import (
+	"slices"
 	"strconv"
 
 	"phonond/fsm"
@@ -40,7 +41,7 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			mine.seen = m.StateVersion()
 			behind = c.later(c.known, mine)
 			ahead = c.later(mine, at)
-			c.diverged = c.diverged || c.hasDiverged(at, mine, m.Clock()+m.Offset())
+			c.diverged = c.diverged || c.hasDiverged(at, mine, m.Clock()+m.Offset()) || c.hadDiverged(at, mine, m)
 			if !sameGeneration(c.known.generation, mine.generation) {
 				// A recovery generation that this node has not heard of is newer than its own. After a
 				// recovery, a replica is empty until its first snapshot.
@@ -69,6 +70,16 @@ func (c *copier) hasDiverged(at, mine cursor, wall int64) bool {
 	}
 	younger := at.writtenAt() != 0 && wall > at.writtenAt()+maxClockSkew
 	return younger && sameGeneration(at.generation, mine.generation) && c.later(at, mine)
+}
+
+// hadDiverged is hasDiverged for the moments at which the group resumed. Clients that wait for a rolled-back cluster
+// may make as many changes as it has lost before the mirror first reads the cursor.
+func (c *copier) hadDiverged(at, mine cursor, m fsm.State) bool {
+	return slices.ContainsFunc(m.Resumptions(), func(r fsm.Resumption) bool {
+		mine.epoch, mine.seen = r.Epoch, r.StateVersion
+		setBack := r.Wall > m.Clock()+m.Offset() // by an operator
+		return !setBack && c.hasDiverged(at, mine, r.Wall)
+	})
 }
 
 // later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot

@@ -37,8 +37,10 @@ func (c *copier) standBy(ctx context.Context) error {
 			last = conn.cursor
 			since = time.Now()
 		}
-		stuck := c.diverged && time.Since(since) >= takeoverTimeout
-		if stuck || c.diverged && (conn.cursor.writer == "" || conn.cursor.writer == c.mirror.cfg.Node) {
+		// Another node's cursor may only seem to be from before a rollback, until that node updates it.
+		certain := conn.cursor.epoch == lostEpoch || conn.cursor.writer == "" || conn.cursor.writer == c.mirror.cfg.Node
+		stuck := c.diverged && (certain || time.Since(since) >= takeoverTimeout)
+		if stuck {
 			if err := c.markDiverged(ctx); err != nil {
 				return err
 			}
