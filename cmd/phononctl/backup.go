@@ -117,7 +117,14 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 			if s, err = j.Create(ctx, w); err != nil {
 				return err
 			}
-			return j.Accept(s.Header) // another backup may have written the file meanwhile
+			if err := j.Accept(s.Header); err != nil { // another backup may have written the file meanwhile
+				return err
+			}
+			kept, err := backup.KeepPredecessor(name, s.Header)
+			if kept != "" && err == nil {
+				a.notify("phononctl: %s was a backup of the cluster before a restore, and is kept as %s", name, kept)
+			}
+			return err
 		})
 	}
 	done()

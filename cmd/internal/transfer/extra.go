@@ -71,14 +71,15 @@ func (c *Copier) compareAll(ctx context.Context) error {
 	slices.Sort(c.sourceKeys.hashes)
 
 	err := c.findExtra(ctx)
-	if redis.HasErrorPrefix(err, "NOPERM") && c.o.Existing != Replace {
-		c.o.Log("The target was not searched for keys that the source lacks: " + err.Error())
-		return nil
-	} else if redis.HasErrorPrefix(err, "NOPERM") {
+	switch forbidden := redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command"); {
+	case !forbidden:
+		return err
+	case c.o.Existing == Replace:
 		c.addGap("the target was not searched for keys that the source has deleted: %v", err)
-		return nil
+	default:
+		c.o.Log("The target was not searched for keys that the source lacks: " + err.Error())
 	}
-	return err
+	return nil
 }
 
 func (c *Copier) findExtra(ctx context.Context) error {

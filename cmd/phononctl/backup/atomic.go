@@ -47,18 +47,33 @@ func CheckOverwrite(name string, next Header) error {
 	})
 	var why string
 	switch {
-	case errors.Is(err, ErrFile) && len(next.Missing) == 0:
-		return nil // it is no backup in any form
 	case err != nil:
 		why = fmt.Sprintf("its contents are unknown (%v)", err)
 	case old.origin() != next.origin() && (old.LineageID != lineage.Dev || next.LineageID != lineage.Dev):
 		why = fmt.Sprintf("it is a backup of another cluster (%s, id %s)", old.Cluster, old.ClusterID)
 	case lost >= 0:
 		why = fmt.Sprintf("it has %s, which this partial backup lacks", next.Missing[lost])
+	case next.lacksUsers() && !old.lacksUsers():
+		why = "it has the users, which this backup lacks for want of the permission +acl|list"
 	default:
 		return nil
 	}
 	return fmt.Errorf("%s is kept, because %s: name another file, or delete that one", name, why)
+}
+
+// KeepPredecessor renames the named file if it is a backup of a cluster that restores link to that of the new one. It
+// may have writes that the restored backup lacked, and a refusal would stop the new cluster's nightly backups. It returns
+// the new name, or "".
+func KeepPredecessor(name string, next Header) (kept string, _ error) {
+	old, err := readHeader(name)
+	if err != nil || old.ClusterID == next.ClusterID || old.origin() != next.origin() {
+		return "", nil // [CheckOverwrite] has judged it
+	}
+	if name, err = filepath.EvalSymlinks(name); err != nil {
+		return "", err
+	}
+	kept = fmt.Sprintf("%s.%d", name, old.TimeMs)
+	return kept, atomicfile.Rename(name, kept)
 }
 
 func readHeader(name string) (Header, error) {

@@ -38,7 +38,8 @@ func TestBackupReplacesOnlyWhatItSupersedes(t *testing.T) {
 		"after a partial restore": {file(complete), Header{ClusterID: "two", LineageID: "one"}, "another cluster"},
 		"dev by dev":              {file(Header{ClusterID: "one", LineageID: "dev"}), Header{ClusterID: "two", LineageID: "dev"}, ""},
 		"empty by partial":        {"", without("west"), ""},
-		"text by complete":        {"some text", complete, ""},
+		"text by complete":        {"some text", complete, "unknown"},
+		"with users by without":   {file(complete), Header{ClusterID: "one", Warnings: []string{"the backup has no users"}}, "the users"},
 		"text by partial":         {"some text", without("west"), "unknown"},
 		"gzip":                    {"\x1f\x8b\x08\x00\x00", complete, "compressed"},
 		"RDB":                     {"REDIS0010", complete, "RDB"},
@@ -52,5 +53,22 @@ func TestBackupReplacesOnlyWhatItSupersedes(t *testing.T) {
 		if (err == nil) != (tt.refusal == "") || err != nil && !strings.Contains(err.Error(), tt.refusal) {
 			t.Errorf("%s: got %v, want %q", name, err, tt.refusal)
 		}
+	}
+}
+
+func TestBackupOfAPredecessorIsKeptUnderAnotherName(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	var b bytes.Buffer
+	w, _ := newWriter(&b, Header{ClusterID: "one", TimeMs: 7})
+	w.end()
+	if err := os.WriteFile(path, b.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if kept, err := KeepPredecessor(path, Header{ClusterID: "one"}); kept != "" || err != nil {
+		t.Errorf("the cluster's own backup was kept as %q, %v", kept, err)
+	}
+	kept, err := KeepPredecessor(path, Header{ClusterID: "two", OriginID: "one"})
+	if got, _ := os.ReadFile(kept); err != nil || !strings.HasSuffix(kept, "file.7") || !bytes.Equal(got, b.Bytes()) {
+		t.Errorf("the backup was kept as %q with %d bytes, %v", kept, len(got), err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -55,6 +56,10 @@ func (m Missing) String() string { return "group " + m.Group + " (" + strings.Jo
 
 // origin returns the id of the first cluster in the chain of complete restores, which may be the backup's own.
 func (h Header) origin() string { return cmp.Or(h.OriginID, h.ClusterID) }
+
+func (h Header) lacksUsers() bool {
+	return slices.ContainsFunc(h.Warnings, func(w string) bool { return strings.HasPrefix(w, "the backup has no users") })
+}
 
 // Lacks names the missing groups and their keys.
 func (h Header) Lacks() string {
