@@ -128,7 +128,7 @@ func TestViewerRoleIsReadOnly(t *testing.T) {
 			"/":                     "us-1",
 			"/node?name=us-1":       "us-1",
 			"/group?name=us":        "us-1",
-			"/hour":                 "ACL SETUSER (arguments hidden)",
+			"/hour?audit=15":        "ACL SETUSER (arguments hidden)",
 			"/hour.json":            "us-1",
 			"/moves":                "<h1>",
 			"/locks":                "worker",

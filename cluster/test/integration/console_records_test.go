@@ -31,7 +31,7 @@ func TestStatusMetricsAndConsoleShowUnstoredRecords(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		merge("waits")
 		time.Sleep(2 * time.Minute)
-		expectText(t, "the warnings", warnings(), "2 dead letters", "records of 1 resource,", "!has waited")
+		expectText(t, "the warnings", warnings(), "2 dead letters", "records of 1 resource has failed", "!has waited")
 		time.Sleep(90 * time.Second) // ages grow although the groups write nothing
 		expectText(t, "the warnings", warnings(), "a completion has waited 5m3")
 		metrics, _ := c.browse(c.Leader("west"), "root", "/metrics", nil)
