@@ -99,12 +99,15 @@ func TestHTTPPagesRequireACLPermissions(t *testing.T) {
 	conn := dial(t, node.RESP)
 	until(t, "the users", func() error { _, err := conn.Must("ACL", "SETUSER", "nobody", "on", "nopass"); return err })
 	do(t, conn, "LOCK.ACQUIRE", "x", "me", "600000")
+	isDenied := func(body string) bool {
+		return strings.Contains(body, "NOPERM this") || strings.Contains(body, "Permission denied")
+	}
 	for _, page := range pages {
 		code, body := visit(t, node, page, "nobody")
-		if code != http.StatusForbidden && (!strings.Contains(body, "NOPERM") || strings.Contains(body, "me</td>")) {
-			t.Errorf("user without permissions: %s = %d, want NOPERM\n%s", page, code, body)
+		if code != http.StatusForbidden && (!isDenied(body) || strings.Contains(body, "me</td>")) {
+			t.Errorf("user without permissions: %s = %d, want a denial\n%s", page, code, body)
 		}
-		if code, body := visit(t, node, page, ""); code != http.StatusOK || strings.Contains(body, "NOPERM this") {
+		if code, body := visit(t, node, page, ""); code != http.StatusOK || isDenied(body) {
 			t.Errorf("default user: %s = %d, want 200\n%.500s", page, code, body)
 		}
 	}
