@@ -140,7 +140,10 @@ func (a *application) checkInfo(s *session, r result, migrated bool) {
 	}
 	for _, g := range s.grants {
 		listed := slices.ContainsFunc(owns, func(held resp.Value) bool { return isGrantOn(held, g.key) })
-		if !listed && g.at <= r.sent && !migrated {
+		switch hidden := g.foreign && r.conn.user != operator; {
+		case hidden && listed:
+			a.report(s, trespassed+": "+g.key, r)
+		case !hidden && !listed && g.at <= r.sent && !migrated:
 			a.mustHaveEnded(s, endedEarly+": "+g.key, r)
 		}
 	}
