@@ -184,10 +184,10 @@ func (r *backupHarness) filesToWrite() {
 		r.Errorf("the socket was replaced: %v", err)
 	}
 
-	r.write("target", []byte("old"))
+	r.write("target", r.good)
 	mustSucceed(r.T, os.Symlink("target", "link"))
 	r.runWithFullDisk("backup", "link")
-	if b, err := os.ReadFile("target"); err != nil || string(b) != "old" {
+	if b, err := os.ReadFile("target"); err != nil || !bytes.Equal(b, r.good) {
 		r.Errorf("the old file has %.20q, %v", b, err)
 	}
 	r.ctl(exitOK, "", "backup", "link")
