@@ -31,7 +31,7 @@ type Mirror struct {
 	// Databases maps source database numbers to those in the Redis. If it is nil, all databases are copied
 	// under the same numbers. Default none.
 	Databases map[int]int
-	// Include holds glob patterns of the keys to copy. Default *.*.
+	// Include holds glob patterns of the keys to copy. Default *.
 	Include []string
 	// Exclude holds glob patterns of keys not to copy, overriding Include. Default none.
 	Exclude []string
@@ -119,10 +119,9 @@ func (m *Mirror) settings() []Setting {
 		},
 		{
 			Key:     "include",
-			Default: "*.*",
-			Help: "Glob patterns, as in KEYS, of the keys to copy. The default matches keys that contain a dot, " +
-				"such as phonon's updates and models, but not those of a Go cache whose prefix and names have no " +
-				"dot. Locks, counts, node lists, registries and sessions are never copied.",
+			Default: "*",
+			Help: "Glob patterns, as in KEYS, of the keys to copy. Locks, reference counts, node lists, registries " +
+				"and sessions are never copied.",
 			value: patterns(&m.Include),
 		},
 		{

@@ -43,7 +43,7 @@ mirror:
 		Password:     "hunter2",
 		PasswordFile: password,
 		Databases:    map[int]int{1: 0, 2: 5},
-		Include:      []string{"*.*"},
+		Include:      []string{"*"},
 		Exclude:      []string{"*.tmp", "a,b.*"},
 		Prefix:       "live[*]:",
 		RateLimit:    5000,

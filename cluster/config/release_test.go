@@ -53,12 +53,12 @@ func TestReleasedConfigFilesKeepTheirMeaning(t *testing.T) {
 			Disk:     Disk{Low: 1 << 30, Reserve: 32 << 20},
 			Log:      Log{Level: "warn", Format: "json"},
 		},
-		// Settings missing from this file keep the first release's defaults. The exception is log_store, whose
-		// new default, auto, keeps an existing store.
+		// Settings missing from this file keep the first release's defaults. The exceptions are log_store, whose
+		// new default, auto, keeps an existing store, and a mirror's include, which widens no existing copy unasked.
 		"0.1.0-secrets.yaml": {
 			Region: "east", DataDir: "/data", LogStore: LogStoreAuto, Regions: Regions{{Name: "east", Hosts: []string{"127.0.0.1:7379"}}},
 			SurvivalGoal: GoalNode, RequestTimeout: 10 * time.Second,
-			Mirror: Mirrors{"east": {Addresses: []string{"127.0.0.2"}, Password: "mirror #1", Include: []string{"*.*"}}},
+			Mirror: Mirrors{"east": {Addresses: []string{"127.0.0.2"}, Password: "mirror #1", Include: []string{"*"}}},
 			RESP: RESP{
 				Listen:       "127.0.0.1:6379",
 				Password:     "clients: 'all'",

@@ -61,7 +61,7 @@ func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
 
 func TestMirrorVerifyFindsCachedKeysExcludedBySettings(t *testing.T) {
 	target := proctest.RunRedis(t)
-	node := startWithPayloads(t, fmt.Sprintf("mirror: {us-east-1: {addresses: [%q], databases: {1: 0}}}\n", target))
+	node := startWithPayloads(t, fmt.Sprintf("mirror: {us-east-1: {addresses: [%q], databases: {1: 0}, include: ['*.*']}}\n", target))
 	waitForCopy(t, target, 0, "User.1")
 	code, stdout, stderr := run("--addr", node, "mirror", "verify")
 	if code != exitOK {

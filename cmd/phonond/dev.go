@@ -40,7 +40,7 @@ const devExamples = `  # Run four nodes in two regions
   # Run one node on free ports, for a test
   $ phonond dev --port 0 --topology test=1
 
-  # Keep the data, and mirror payloads to a Redis
+  # Keep the data, and mirror it to a Redis
   $ phonond dev --dir data --mirror 127.0.0.1:6400`
 
 // electionRoundTrips is the minimum election timeout, in round trips between regions.
@@ -106,7 +106,7 @@ func devCommand() *cobra.Command {
 	fs.BoolVar(&d.verbose, "verbose", false, "log at level info instead of warn, and include Raft's messages")
 	fs.Func("latency", "simulated round trip between two regions, as `A:B=TIME`; may be repeated", d.setLatency)
 	fs.Func("mirror",
-		"`HOST:PORT` of a Redis that the first region copies records to, or REGION=HOST:PORT; may be repeated",
+		"`HOST:PORT` of a Redis that the first region copies keys to, or REGION=HOST:PORT; may be repeated",
 		d.setMirror)
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -317,7 +317,7 @@ func (d *devCluster) printAddresses() {
 		}
 	}
 	if len(d.mirrors) == 0 {
-		d.print("mirror   ", "none; --mirror HOST:PORT copies records to a Redis")
+		d.print("mirror   ", "none; --mirror HOST:PORT copies keys to a Redis")
 	}
 }
 

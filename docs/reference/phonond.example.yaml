@@ -41,8 +41,8 @@ regions:
 #witness_regions: [us-central-1]
 
 # The failure that the cluster must survive:
-#   node     any one node. A write waits only for its home region if that has
-#            three nodes, otherwise also for a node of the nearest region.
+#   node     any one node. A write waits for another region only if the running
+#            voters of its home region are too few for a quorum.
 #   region   any one region. Needs 2 + 2 or 2 + 2 + 1 nodes, and every write
 #            waits for another region.
 # This and the next two settings apply only at bootstrap. Later, use phononctl survive and
@@ -108,10 +108,9 @@ regions:
     # copied to the same numbers.
     #databases: {1: 0}
 
-    # Glob patterns, as in KEYS. The default matches names with a dot; ["*"] covers the
-    # payloads of every client. Locks, counts, node lists, registries and sessions are
-    # never copied.
-    #include: ["*.*"]
+    # Glob patterns, as in KEYS. Locks, reference counts, node lists, registries and
+    # sessions are never copied.
+    #include: ["*"]
     #exclude: ["*.tmp"]
 
     # A prefix for the copies' names, and the maximum commands per second and group (0: no

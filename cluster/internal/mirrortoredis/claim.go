@@ -51,10 +51,23 @@ func (c *copier) checkClaim(ctx context.Context) error {
 
 	// A confirmation does not override a rival: a new cluster that awaits its restore would empty the target.
 	others, err := c.findNeighbors(ctx)
-	if err == nil && c.confirmed.load() != c.conn.identity() {
-		err = c.checkKeys(ctx, owned, others)
+	if err != nil || c.confirmed.load() == c.conn.identity() {
+		return err
 	}
-	return err
+	return cmp.Or(c.checkKeys(ctx, owned, others), c.checkWidening(owned))
+}
+
+// checkWidening returns an error if the mirror is to copy all keys to a server that has had only some. That is the
+// default, so a setting that is merely missing would show the other keys to the server's readers.
+func (c *copier) checkWidening(owned []scope) error {
+	target := &c.mirror.cfg.Target
+	i := slices.IndexFunc(owned, func(s scope) bool { return len(s.Include) > 0 && !slices.Contains(s.Include, "*") })
+	if i < 0 || !slices.Contains(target.Include, "*") {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has had only the keys that match %q, but this node is to copy all keys: "+
+		"set the mirror's include to those patterns, or run %q to copy all",
+		errRefused, c.conn.addr, owned[i].Include, target.resyncCommand())
 }
 
 // proves reports whether a cursor shows that this cluster owns its whole scope.

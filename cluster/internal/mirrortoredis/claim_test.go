@@ -115,6 +115,27 @@ func TestWiderScopeNeedsConfirmationOnlyIfItHasKeys(t *testing.T) {
 	}
 }
 
+func TestCopyingAllKeysInPlaceOfSomeNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	redis := &sharedRedis{Redis: proctest.RedisFor(t), t: t}
+	n := startMirrored(filledCluster(t), "a", redis, Target{})
+	write(n.replica, "SET", "user:1", "ann")
+	n.expectComplete()
+
+	n = n.restartWith(Target{Include: []string{"*"}})
+	n.expectState(Refused, `["*.*"]`)
+	if redis.do(0, "EXISTS", "user:1") != int64(0) {
+		t.Error("a key was copied without a confirmation")
+	}
+	n = n.restartWith(Target{})
+	n.expectComplete()
+
+	n = n.restartWith(Target{Include: []string{"*"}})
+	n.expectState(Refused, "phononctl mirror resync")
+	n.Resync(true)
+	await(t, "the copy", func() bool { return redis.do(0, "EXISTS", "user:1") == int64(1) })
+}
+
 func TestKeysThatSettingsHaveGivenUpAreNotOwned(t *testing.T) {
 	t.Parallel()
 	n := newMirrored(t).restartWith(Target{Databases: map[int]int{0: 0}})

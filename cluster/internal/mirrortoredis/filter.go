@@ -9,10 +9,6 @@ import (
 	"phonond/redisproto/glob"
 )
 
-// DefaultInclude is the default for Target.Include. It matches the keys in which the phonon library stores
-// application data, such as phonon_Update.user.1, User.123 and Session.1.imps, which all contain a dot.
-var DefaultInclude = []string{"*.*"}
-
 // filter selects the keys to copy by name.
 type filter struct{ include, exclude glob.List }
 

@@ -4,7 +4,7 @@ import "testing"
 
 func TestFilterSkipsExcludedAndBookkeepingKeys(t *testing.T) {
 	t.Parallel()
-	payloads := newFilter(DefaultInclude, nil)
+	payloads := newFilter(dotted, nil)
 	all := newFilter([]string{"*"}, []string{"*.tmp"})
 	for _, tt := range []struct {
 		key           string
@@ -26,7 +26,7 @@ func TestFilterSkipsExcludedAndBookkeepingKeys(t *testing.T) {
 		{"phonond:mirror:eu.west:part", false, false},
 	} {
 		if a, b := payloads.copies(tt.key), all.copies(tt.key); a != tt.payloads || b != tt.all {
-			t.Errorf("copies(%q) = %v by default and %v with include *, want %v and %v", tt.key, a, b, tt.payloads, tt.all)
+			t.Errorf("copies(%q) = %v with include *.* and %v with include *, want %v and %v", tt.key, a, b, tt.payloads, tt.all)
 		}
 	}
 }

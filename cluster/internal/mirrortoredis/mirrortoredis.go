@@ -32,8 +32,7 @@ type Target struct {
 	// Databases maps cluster databases to target databases; those not in the map are not copied. Nil maps each
 	// database to the same number.
 	Databases map[int]int
-	// Include and Exclude select the keys to copy, with glob patterns as in KEYS. The default is
-	// [DefaultInclude] with no exclusions.
+	// Include and Exclude select the keys to copy, with glob patterns as in KEYS.
 	Include, Exclude []string
 	Prefix           string // prepended to every key
 	RateLimit        int    // maximum commands per second, 0 for no limit
@@ -195,11 +194,8 @@ func (m *mirror) target() *Target {
 
 // New returns a mirror that copies nothing until [Mirror.Add] is called.
 func New(cfg Config) (Mirror, error) {
-	if len(cfg.Target.Addresses) == 0 || cfg.Cluster == "" || cfg.Layout == nil {
+	if len(cfg.Target.Addresses) == 0 || len(cfg.Target.Include) == 0 || cfg.Cluster == "" || cfg.Layout == nil {
 		return nil, ErrConfig
-	}
-	if len(cfg.Target.Include) == 0 {
-		cfg.Target.Include = DefaultInclude
 	}
 
 	logging.Disable() // go-redis would duplicate the node's log on stderr

@@ -171,9 +171,15 @@ func (c *cluster) startAt(node string, target Target, upTo int) (*mirror, *repli
 	return m, r
 }
 
+// dotted is the tests' include, unless they name another. It leaves room for keys that are not copied.
+var dotted = []string{"*.*"}
+
 // prepare creates a mirror with no groups, and an empty replica for it.
 func (c *cluster) prepare(node string, target Target) (*mirror, *replica) {
 	c.t.Helper()
+	if target.Include == nil {
+		target.Include = dotted
+	}
 	m, err := New(Config{
 		Cluster: "c1", Node: node, Target: target, Layout: new(layout), Log: slog.New(slog.NewTextHandler(c.t.Output(), nil)),
 	})

@@ -25,7 +25,7 @@ func newSharedRedis(t *testing.T) *sharedRedis {
 	return s
 }
 
-// addBystanders stores foreign keys that the default patterns do not match, and forgets all others.
+// addBystanders stores foreign keys that [dotted] does not match, and forgets all others.
 func (s *sharedRedis) addBystanders() {
 	s.foreign = map[dbKey]bool{}
 	s.addForeign(0, "session:1")

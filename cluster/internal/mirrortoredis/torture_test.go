@@ -95,7 +95,8 @@ func newStressTest(t *testing.T, seed uint64) *stressTest {
 	for i := range many {
 		r.cluster.do(3+i%2, "SET", fmt.Sprint("many.", i), strings.Repeat("x", 1000))
 	}
-	m, err := New(Config{Cluster: "c1", Node: "none", Target: Target{Addresses: []string{"none"}}, Layout: new(layout)})
+	m, err := New(Config{Cluster: "c1", Node: "none", Target: Target{Addresses: []string{"none"}, Include: dotted},
+		Layout: new(layout)})
 	if err != nil {
 		t.Fatal(err)
 	}

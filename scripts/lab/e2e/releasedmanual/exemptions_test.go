@@ -23,6 +23,11 @@ var exemptions = []exemption{{
 	file:      "docs/start/tutorial.md",
 	old:       "\nready\n",
 	new:       "\nurl      redis://127.0.0.1:6379,127.0.0.1:6380,127.0.0.1:6381,127.0.0.1:6382\nready\n",
+}, {
+	changelog: "A mirror copies all keys, not only those with a dot.",
+	file:      "docs/start/tutorial.md",
+	old:       "copies records to a Redis",
+	new:       "copies keys to a Redis",
 }}
 
 // minQuoteWords keeps a quote from matching the changelog by chance.

@@ -50,7 +50,7 @@ func TestSnippetsThatUseACluster(t *testing.T) {
 	t.Run("examples", func(t *testing.T) { runExamples(t, addr) })
 }
 
-func TestDevMirrorsPhononsPayloadsButNotItsLocks(t *testing.T) {
+func TestDevMirrorsAllKeysButLocks(t *testing.T) {
 	t.Parallel()
 	mirror := proctest.RunRedis(t)
 	command := strings.Fields(snippet(t, "operate/mirror.md", "phonond dev --mirror", "127.0.0.1:6400", mirror))
@@ -65,6 +65,9 @@ func TestDevMirrorsPhononsPayloadsButNotItsLocks(t *testing.T) {
 	copies.await("redis-cli -n 1 KEYS '*'", "^"+record+"$")
 	cluster.run("redis-cli -n 1 DEL " + record)
 	copies.await("redis-cli -n 1 DBSIZE", "^0$")
+
+	cluster.run("redis-cli SET user:1 ann")
+	copies.await("redis-cli GET user:1", "^ann$")
 }
 
 // fromCrontab turns a crontab into a script. user is the column after the schedule, which only system crontabs have.
