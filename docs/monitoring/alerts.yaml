@@ -287,6 +287,18 @@ groups:
           summary: "{{ $labels.phonond_cluster }}: {{ if $value }}The last successful backup was at {{ $value | humanizeTimestamp }}{{ else }}No backup has ever succeeded{{ end }}"
           action: "Run phononctl status for why the last nightly backup failed, or journalctl -u phonond-backup on the nodes. Without that timer, run phononctl backup FILE."
 
+      - alert: PhonondBackupNotUploaded
+        expr: |
+          min by (job, cluster, phonond_cluster) (
+            phonond_backups_not_uploaded
+            * on (job, cluster, instance) group_left (phonond_cluster) instance:phonond_cluster:info
+          ) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.phonond_cluster }}: The nightly backups are not uploaded, so they are lost together with the cluster"
+          action: "Set backup.upload to a command that copies the file elsewhere."
+
       - alert: PhonondMirrorLate
         expr: |
           (phonond_mirror_lag_seconds > 300 or phonond_mirror_ok == 0)

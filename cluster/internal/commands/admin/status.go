@@ -50,7 +50,7 @@ func (c *Commands) status(v viewer, _ [][]byte) resp.Value {
 	warnings := slices.Concat(
 		c.warnings(v, state, groups, reports, network),
 		recordWarnings(groups, records),
-		backup.FailureWarnings(state, v.Reveal),
+		backup.Warnings(state, v.Reveal),
 		c.clockWarnings(),
 		mirrorWarnings(mirrors),
 		masterWarnings(state, mirrors),

@@ -145,13 +145,6 @@ func (c *Commands) recordBackup(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// lastNightlySetting holds the time at which the last nightly backup was uploaded, in Unix ms. It is separate from
-// metadata.LastBackupSetting, or a manual backup would make the nightly job skip its upload.
-const lastNightlySetting = "backup-nightly"
-
-// lastLocalSetting is like lastNightlySetting, for jobs without an upload command.
-const lastLocalSetting = "backup-nightly-local"
-
 // nightly implements PHONON.BACKUP NIGHTLY [LOCAL] [DONE].
 func (c *Commands) nightly(args [][]byte) resp.Value {
 	setting, options := parseNightly(args)
@@ -170,9 +163,9 @@ func (c *Commands) nightly(args [][]byte) resp.Value {
 // parseNightly returns the setting that a call selects, and its other options.
 func parseNightly(args [][]byte) (setting string, options [][]byte) {
 	if len(args) > 2 && bytes.EqualFold(args[2], []byte("LOCAL")) {
-		return lastLocalSetting, args[3:]
+		return metadata.LastLocalSetting, args[3:]
 	}
-	return lastNightlySetting, args[2:]
+	return metadata.LastUploadSetting, args[2:]
 }
 
 func recordsNightly(args [][]byte) bool {

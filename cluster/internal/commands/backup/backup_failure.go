@@ -3,7 +3,6 @@ package backup
 import (
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"time"
 
 	"phonond/cluster/internal/control/metadata"
@@ -37,27 +36,27 @@ func (c *Commands) recordFailure(args [][]byte) resp.Value {
 	return resp.OK
 }
 
-// retiredAfter is how long a nightly job may report nothing after a failure before it is assumed to be turned off. From
-// then on, any backup made after the failure ends the warning.
-const retiredAfter = 48 * time.Hour
+// Warnings returns what is wrong with the nightly backups. A failure's reason may name keys, and so passes through
+// reveal.
+func Warnings(s *system.State, reveal func(string) string) (warnings []string) {
+	if f, ok := lastFailure(s); ok {
+		warnings = append(warnings, fmt.Sprintf("the last nightly backup failed at %s on %s: %s",
+			time.UnixMilli(f.TimeMs).UTC().Format(time.RFC3339), f.Host, reveal(f.Reason)))
+	}
+	if metadata.BackupsStayLocal(s) {
+		warnings = append(warnings,
+			"the nightly backups are not uploaded, so they are lost together with the cluster: set backup.upload")
+	}
+	return warnings
+}
 
-// FailureWarnings says when and why the last nightly backup failed, unless a later one has succeeded. A backup that is
-// made by hand, or is not uploaded, does not end the warning at once: the upload may still be broken. The reason may
-// name keys, and so passes through reveal.
-func FailureWarnings(s *system.State, reveal func(string) string) []string {
-	var f failure
+// lastFailure returns the last failure of a nightly backup, unless a later one has succeeded. A backup that is made by
+// hand, or is not uploaded, does not count at once: the upload may still be broken.
+func lastFailure(s *system.State) (f failure, ok bool) {
 	if json.Unmarshal([]byte(s.Settings[failureSetting]), &f) != nil {
-		return nil
+		return f, false
 	}
 	at := time.UnixMilli(f.TimeMs)
-	nightly, err := strconv.ParseInt(s.Settings[lastNightlySetting], 10, 64)
-	if err != nil { // no job has ever uploaded
-		nightly, _ = strconv.ParseInt(s.Settings[lastLocalSetting], 10, 64)
-	}
-	retired := time.Since(at) > retiredAfter && metadata.LastBackup(s).After(at)
-	if nightly > f.TimeMs || retired {
-		return nil
-	}
-	return []string{fmt.Sprintf("the last nightly backup failed at %s on %s: %s",
-		at.UTC().Format(time.RFC3339), f.Host, reveal(f.Reason))}
+	retired := time.Since(at) > metadata.NightlyRetiredAfter && metadata.LastBackup(s).After(at)
+	return f, !metadata.LastNightly(s).After(at) && !retired
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"phonond/cluster/config"
 	"phonond/cluster/internal/placement"
@@ -131,17 +130,4 @@ func (s *State) Migrations() (begun, finished uint64) {
 		return now.LastMigration, now.LastMigration - 1
 	}
 	return now.LastMigration, now.LastMigration
-}
-
-// LastBackupSetting holds the time of the last successful backup, in Unix ms.
-const LastBackupSetting = "backup"
-
-// LastBackup returns the time of the last successful backup, or the zero time if there is none or s is nil.
-func LastBackup(s *system.State) time.Time {
-	if s != nil {
-		if ms, err := strconv.ParseInt(s.Settings[LastBackupSetting], 10, 64); err == nil {
-			return time.UnixMilli(ms)
-		}
-	}
-	return time.Time{}
 }

@@ -80,6 +80,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		out.set(certificates, unix(end), use)
 	}
 	out.set(backupTime, unix(metadata.LastBackup(c.State.Load())))
+	out.set(backupsLocal, boolValue(metadata.BackupsStayLocal(c.State.Load())))
 	out.clocks(c.Node, c.Clocks.Comparison())
 	near, ages := c.LocalReads.Answered()
 	out.set(localReads, float64(near))

@@ -191,8 +191,9 @@ var (
 	certificates = gauge("certificate_end_timestamp_seconds",
 		"Expiry time of a certificate of this node. The use is clients, nodes or mirror; with the suffix _ca, it is the CA or intermediate that expires first.",
 		"use")
-	backupTime = gauge("last_backup_timestamp_seconds", "Time of the cluster's last backup, or 0 if there is none.")
-	clockAhead = gauge("clock_ahead_seconds",
+	backupTime   = gauge("last_backup_timestamp_seconds", "Time of the cluster's last backup, or 0 if there is none.")
+	backupsLocal = gauge("backups_not_uploaded", "1 if nightly backups are made, but none is uploaded.")
+	clockAhead   = gauge("clock_ahead_seconds",
 		"Offset of this node's clock from the median of all nodes' clocks; negative if it is behind.")
 	timeAhead = gauge("group_time_ahead_seconds",
 		"On the leader, if most nodes' clocks agree: the offset of the group's wall time from those clocks.", "group")

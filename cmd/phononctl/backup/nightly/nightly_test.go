@@ -361,6 +361,30 @@ func TestStatusSaysWhenAndWhyTheLastBackupFailed(t *testing.T) {
 	})
 }
 
+func TestStatusWarnsWhileNoBackupIsUploaded(t *testing.T) {
+	withSite(t, nil, func(s *site) {
+		local := s.job("a")
+		local.Upload, local.MinInterval = "", 0
+		operator := s.connect("operator")
+		defer operator.Close()
+		expect := func(when string, want bool) {
+			time.Sleep(time.Second) // the node may not be the leader of system
+			status, err := operator.Admin().Status(s.t.Context())
+			s.must(err)
+			if got := strings.Join(status.Warnings, "\n"); strings.Contains(got, "not uploaded") != want {
+				s.t.Errorf("warnings %s: %q", when, got)
+			}
+		}
+		expect("before the first night", false)
+		s.must(run(local))
+		expect("after a backup without an upload", true)
+		s.must(run(s.job("b")))
+		expect("after an upload", false)
+		s.must(run(local))
+		expect("when only one machine lacks the command", false)
+	})
+}
+
 // stallingWriter blocks once, after the given number of writes.
 type stallingWriter struct{ writes int }
 

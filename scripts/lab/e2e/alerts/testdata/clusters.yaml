@@ -96,6 +96,21 @@ tests:
     promql_expr_test:
       - {expr: ALERTS, eval_time: 30m, exp_samples: []}
 
+  - name: backups that are not uploaded alert, but not on the word of a node that lags
+    interval: 5m
+    input_series:
+      - {series: 'phonond_cluster_info{job="phonond",instance="a1",phonond_cluster="local/a"}', values: 1x20}
+      - {series: 'phonond_backups_not_uploaded{job="phonond",instance="a1"}', values: 1x20}
+      - {series: 'phonond_cluster_info{job="phonond",instance="b1",phonond_cluster="uploaded/b"}', values: 1x20}
+      - {series: 'phonond_backups_not_uploaded{job="phonond",instance="b1"}', values: 1x20}
+      - {series: 'phonond_cluster_info{job="phonond",instance="b2",phonond_cluster="uploaded/b"}', values: 1x20}
+      - {series: 'phonond_backups_not_uploaded{job="phonond",instance="b2"}', values: 0x20}
+    promql_expr_test:
+      - expr: count by (alertname, phonond_cluster) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="PhonondBackupNotUploaded",phonond_cluster="local/a"}', value: 1}
+
   - name: one missed backup alerts, and so does none at all, but not a late one
     interval: 5m
     input_series:
