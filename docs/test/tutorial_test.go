@@ -43,6 +43,9 @@ func TestDocumentedCommandsPrintShownOutput(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			r := &pageRunner{t: t, ctx: ctx, dir: dir, actual: map[string]string{}}
+			if page == "../README.md" { // which starts its cluster through "make demo"
+				r.startDev("bin/phonond dev")
+			}
 			for _, s := range parseSteps(read(t, page)) {
 				r.run(s)
 			}

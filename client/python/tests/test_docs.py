@@ -83,20 +83,19 @@ class DocsTest(Case):
         self.assertIn(name, program)
         return db, program.replace("localhost:6379", nodes()[0]).replace(name, unique_name)
 
-    def count_growing_log(self, page: str, **env: str) -> str:
-        """Returns what the last run prints."""
-        [block] = [block for block in code_blocks(page) if "access.log" in block]
-        block = block.replace("localhost:6379", nodes()[0]).replace('"views", {', f'"{self.name}", {{')
-        log = "/a\n/b\n/a\n/é\n".encode()
-        for written in log[:-2], log:  # the first run ends within a character
-            (self.directory / "access.log").write_bytes(written)
-            output = subprocess.check_output([sys.executable, "-c", block], cwd=self.directory, timeout=TIMEOUT,
-                                             env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env})
-        return output.decode()
+    def run_counter(self, page: str, **env: str) -> str:
+        """Runs a page's program that counts a log, and returns what it prints."""
+        [block] = [block for block in code_blocks(page) if "read_log" in block]
+        block = re.sub(r'redis://[^"]+', "redis://" + nodes()[0], block).replace('"views", {', f'"{self.name}", {{')
+        return subprocess.check_output([sys.executable, "-c", block], cwd=self.directory, timeout=TIMEOUT,
+                                       env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env}).decode()
 
     def test_counter_in_the_readme_counts_each_line_once(self) -> None:
-        self.assertIn("{'n': 2}", self.count_growing_log("README.md"))
-        self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 2), ("/b", 1), ("/é", 1)])
+        self.assertEqual(self.run_counter("README.md"), "{'n': 2}\n[('/a', 2), ('/b', 1)]\n")
+        (self.directory / "pages.log").rename(self.directory / "pages.log.1")
+        (self.directory / "pages.log").write_text("/c\n")
+        self.run_counter("README.md")
+        self.assertEqual(self.query("SELECT * FROM views ORDER BY page"), [("/a", 4), ("/b", 2), ("/c", 1)])
 
     def test_last_worker_in_the_readme_stores_the_sum(self) -> None:
         [block] = [block for block in code_blocks("README.md") if "Update" in block]
@@ -121,7 +120,10 @@ class DocsTest(Case):
     def test_counter_in_the_manual_counts_each_line_once(self) -> None:
         with psycopg.connect(**start_postgres(self), autocommit=True) as db:
             db.execute((EXAMPLES / "schema.sql").read_text())
-            self.assertEqual(self.count_growing_log("docs/use/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
+            log = "/a\n/b\n/a\n/é\n".encode()
+            for written in log[:-2], log:  # the first run ends within a character
+                (self.directory / "access.log").write_bytes(written)
+                self.assertEqual(self.run_counter("docs/use/aggregators.md", DSN=db.info.dsn), "{'n': 2}\n")
             rows = db.execute("SELECT * FROM views ORDER BY page").fetchall()
             self.assertEqual(rows, [("/a", 2), ("/b", 1), ("/é", 1)])
 
