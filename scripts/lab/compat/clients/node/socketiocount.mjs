@@ -7,7 +7,7 @@ const servers = 3;
 const rounds = 5;
 
 const oneMaster = process.env.MASTERS === '1';
-const refresh = oneMaster ? {} : { slotsRefreshInterval: 1000 }; // as docs/use/failover.md advises
+const refresh = oneMaster ? {} : { slotsRefreshInterval: 1000 }; // as docs/reference/failover.md advises
 
 const plainClients = { ioredis, 'node-redis': nodeRedis };
 const clusterClients = {
