@@ -57,6 +57,8 @@ type Cache[T any] struct {
 	unacquired  []*cached[T]    // entries whose references are to be acquired in the background
 	checkpoints []checkpoint[T] // the entries that await one, oldest first
 	closed      bool
+	flushFailed bool          // a flush has told the program of unmerged updates, and no full flush has succeeded since
+	listed      bool          // since then, [Cache.All] was called, and no Set or flush has followed
 	adding      int           // number of entries that are being added
 	merging     int           // number of entries that are being merged
 	waiting     int           // number of calls of Set that wait for a background eviction
@@ -148,6 +150,7 @@ func NewCache[T any](p *Process, u Update[T], o CacheOptions) (*Cache[T], error)
 	c.work, c.abort = context.WithCancel(c.alive)
 	c.running, c.stop = context.WithCancel(c.work)
 	c.x = p.newExecutor(c.handler(), &retryPolicy{maxAttempts: o.MaxAttempts})
+	p.addCache(c)
 	p.start(c.x.checkTracked)
 	go c.expireLoop()
 	go c.checkpointLoop()
@@ -258,7 +261,7 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 	switch e := c.entries[name]; {
 	case c.alive.Err() != nil:
 		return next, context.Cause(c.alive)
-	case c.closed:
+	case c.closed || c.p.sealed.Load():
 		return next, ErrClosed
 	case e == nil && c.o.BackgroundReferences:
 		next.done = c.order.Len() < c.o.Size
@@ -284,6 +287,7 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 			e.record = c.u.Merge(e.record, update)
 		}
 		next.done = true
+		c.listed = false
 		c.touch(e)
 	}
 	return next, nil
@@ -332,7 +336,7 @@ func (c *Cache[T]) add(ctx context.Context, name string, update T) (added bool, 
 
 	c.mu.Lock()
 	c.adding--
-	added = err == nil && c.alive.Err() == nil && !c.closed && c.entries[name] == nil
+	added = err == nil && c.alive.Err() == nil && !c.closed && !c.p.sealed.Load() && c.entries[name] == nil
 	if added {
 		c.insert(name, ref, update).blocked = blocked
 	}
@@ -356,6 +360,7 @@ func (c *Cache[T]) insert(name string, ref *Reference, update T) *cached[T] {
 	e := &cached[T]{name: name, ref: ref, began: now, touched: now}
 	e.place = c.order.PushFront(e)
 	c.entries[name] = e
+	c.listed = false
 	c.startChange(e, update)
 	return e
 }

@@ -94,6 +94,7 @@ func (c *Cache[T]) errorOf(failed failures) error {
 func (c *Cache[T]) MergeAll(ctx context.Context) error {
 	c.detached.Store(true)
 	_, failed := c.flush(ctx, c.allEntries())
+	c.noteFlush(failed, true)
 	return c.errorOf(slices.DeleteFunc(failed, failure.isPending))
 }
 
@@ -108,9 +109,11 @@ func (c *Cache[T]) Expire(ctx context.Context, name string) error {
 	c.mu.Unlock()
 	w := c.x.watch(ctx)
 	defer w.close()
-	return c.errorOf(c.expire(ctx, w, entries, func() []generationID {
+	failed := c.expire(ctx, w, entries, func() []generationID {
 		return append(c.x.trackedOf(c.o.Prefix+name), c.x.trackedOf(c.o.Prefix+name+escapeSuffix)...)
-	}))
+	})
+	c.noteFlush(failed, false)
+	return c.errorOf(failed)
 }
 
 // ExpireAll is like [Cache.MergeAll], but also waits for the database. If it returns nil, all updates are merged, and
@@ -134,7 +137,11 @@ func (c *Cache[T]) Close(ctx context.Context) error {
 	defer context.AfterFunc(ctx, c.abort)()
 	defer c.abort()
 	defer c.x.retire()
-	return c.expireAll(ctx, true)
+	err := c.expireAll(ctx, true)
+	if c.Len() == 0 {
+		c.p.removeCache(c)
+	}
+	return err
 }
 
 // expireAll implements ExpireAll. With takeOver, it also stores the records that no process has claimed.
@@ -142,6 +149,7 @@ func (c *Cache[T]) expireAll(ctx context.Context, takeOver bool) error {
 	w := c.x.watch(ctx)
 	defer w.close()
 	failed := c.expire(ctx, w, c.allEntries(), c.x.allTracked)
+	c.noteFlush(failed, true)
 	unavailable := func(f failure) bool { return isUnavailable(f.err) && !f.isStuck() }
 	// Further waiting is in vain if a wait has given up, or the cluster is unavailable. And a flush from within
 	// Update.Execute could end up waiting for the very record that its caller is storing.

@@ -99,6 +99,9 @@ func yieldAll[T any](all []named[T], yield func(string, T) bool) {
 func (c *Cache[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		why := c.p.knownLossSince(c.tenure)
+		if why == nil && c.p.sealed.Load() { // Set has begun to return ErrClosed
+			why = ErrClosed
+		}
 		if why != nil {
 			c.stopForHandOver(why)
 		}
@@ -109,6 +112,7 @@ func (c *Cache[T]) All() iter.Seq2[string, T] {
 func (c *Cache[T]) allUnmerged(handingOver bool) (all []named[T]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.listed = c.flushFailed
 	for name, e := range c.entries {
 		for _, part := range e.withPrevious() {
 			part.withheld = handingOver && part.frozen()
@@ -124,6 +128,7 @@ func (c *Cache[T]) allUnmerged(handingOver bool) (all []named[T]) {
 // again, which would keep the records from being finished.
 func (c *Cache[T]) stopForHandOver(why error) {
 	c.handOver(fmt.Errorf("%w: the cache has handed its updates to the caller of All", why))
+	c.p.removeCache(c)
 	ctx, cancel := context.WithTimeout(context.Background(), c.p.c.timeout)
 	defer cancel()
 	c.flush(ctx, c.selectParts((*cached[T]).frozen)) // ignore the errors: each entry records its own outcome

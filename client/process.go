@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -71,7 +72,9 @@ type Process struct {
 	listening           sync.Once
 	forbiddenPause      time.Duration // [forbiddenPause], except in tests
 	delays              delayTable
-	callbacks           retryPolicy // for each [Complete]
+	callbacks           retryPolicy   // for each [Complete]
+	closing             chan struct{} // holds a value while a call of Close flushes
+	sealed              atomic.Bool   // the caches take no more updates
 
 	mu            sync.Mutex
 	session       session
@@ -89,6 +92,7 @@ type Process struct {
 	orphansUntil  time.Time             // until when heartbeats look for grants that the process holds unknowingly
 	scanScheduled bool                  // a scan for grants that the process holds unknowingly is scheduled
 	executors     []*executor
+	caches        []flusher // those that may have updates for Close
 }
 
 // OpenProcess opens a session and renews it until [Process.Close]. ctx applies only to opening, which takes at
@@ -109,6 +113,7 @@ func (c *Client) OpenProcess(ctx context.Context, o ProcessOptions) (*Process, e
 		o:         o,
 		renewNow:  make(chan struct{}, 1),
 		confirmed: make(chan struct{}, 1),
+		closing:   make(chan struct{}, 1),
 		held:      map[*grant]struct{}{},
 		lostNow:   make(chan error, 1),
 		owners:    map[string]ownerState{},
@@ -160,15 +165,21 @@ func (p *Process) Err() error { return context.Cause(p.Context()) }
 // ended returns why the process has ended, or nil if it has not.
 func (p *Process) ended() error { return context.Cause(p.ctx) }
 
-// Close cancels the process's contexts, waits for background work such as a [Complete], and closes the session,
-// which releases everything it holds. If ctx is done, Close still tries for up to five seconds. If the cluster
-// does not respond in that time, within [Config.Timeout], or before the session expires, Close returns an error
+// Close flushes the process's caches, cancels its contexts, waits for background work such as a [Complete], and closes
+// the session, which releases everything it holds. If ctx is done, Close still tries for up to five seconds. If the
+// cluster does not respond in that time, within [Config.Timeout], or before the session expires, Close returns an error
 // and the session is left to expire. Close is idempotent. A [Complete] must not call it.
+//
+// The flush fails as [Cache.ExpireAll] does, and [Cache.All] then yields the remaining updates. It waits only for the
+// records that it finishes, for at most Config.Timeout; [Cache.Close] waits for all. It leaves out the updates that
+// Cache.All has yielded after a failed flush, because the program may have saved them.
 func (p *Process) Close(ctx context.Context) error {
-	ctx, cancel := withGracePeriod(ctx)
+	storing, cancel := withDelay(ctx, gracePeriod/2) // the rest is for the last merges and the session
+	defer cancel()
+	ctx, cancel = withGracePeriod(ctx)
 	defer cancel()
 
-	p.end(ErrClosed)
+	stalled, unflushed := p.flushAndEnd(ctx, storing)
 	p.mu.Lock()
 	p.stopTimer()
 	p.mu.Unlock() // after this, Process.start launches no more goroutines
@@ -183,12 +194,25 @@ func (p *Process) Close(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 
-	// Do not wait beyond the session's remaining TTL: by then the cluster has expired the session anyway.
-	ctx, cancel = context.WithTimeout(ctx, max(p.left(), time.Second))
+	limit := p.patience()
+	if stalled { // the cluster has had its time
+		limit = min(limit, time.Second)
+	}
+	ctx, cancel = context.WithTimeout(ctx, limit)
 	defer cancel()
 	_, err := p.c.doRetrying(ctx, "SESSION.CLOSE", p.ID())
-	return err
+	if unflushed == nil {
+		return err
+	}
+	if err != nil { // the outcome that matters is that of the updates
+		return fmt.Errorf("%w\nclose the session: %w", unflushed, causeError{err})
+	}
+	return unflushed
 }
+
+// patience is how long Close waits for the cluster to respond. After the session's remaining TTL, the cluster has
+// expired the session anyway.
+func (p *Process) patience() time.Duration { return min(max(p.left(), time.Second), p.c.timeout) }
 
 // start runs f in the background, unless the process has ended.
 func (p *Process) start(f func()) {

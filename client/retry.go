@@ -155,9 +155,14 @@ const gracePeriod = 5 * time.Second
 
 // withGracePeriod returns a context that is cancelled gracePeriod after ctx.
 func withGracePeriod(ctx context.Context) (context.Context, context.CancelFunc) {
+	return withDelay(ctx, gracePeriod)
+}
+
+// withDelay returns a context that is cancelled d after ctx.
+func withDelay(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		time.AfterFunc(gracePeriod, func() { cancel(context.Cause(ctx)) })
+		time.AfterFunc(d, func() { cancel(context.Cause(ctx)) })
 	})
 	return later, func() {
 		stop()

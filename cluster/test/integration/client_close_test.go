@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -68,4 +70,105 @@ func abandonRecords(t *testing.T, c *Cluster, d *database, n int) {
 	_, token := w.queueBehindOther(n)
 	w.p.Close(context.Background())
 	w.do("REF.DONE", "phonon_a", token)
+}
+
+func TestProcessCloseFlushesItsCaches(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for name, before := range map[string]func(w *worker){
+			"open":             func(*worker) {},
+			"listed":           func(w *worker) { _ = maps.Collect(w.All()) },
+			"failed to close":  func(w *worker) { w.Close(cancelled) },
+			"session was lost": func(w *worker) { w.do("SESSION.CLOSE", w.p.ID()); <-w.p.Context().Done() },
+		} {
+			d := slowDatabase(100 * time.Millisecond)
+			w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
+			w.fill("k", 3)
+			before(w)
+			if err := w.p.Close(cancelled); err != nil || d.events(t) != 3 {
+				t.Errorf("%s: Close has stored %d of 3 events: %v", name, d.events(t), err)
+			}
+			if left := maps.Collect(w.All()); len(left) > 0 {
+				t.Errorf("%s: All yields %v again", name, left)
+			}
+			w.cl.Close()
+		}
+	}, oneNode)
+}
+
+func TestProcessCloseFlushesWhatExecuteAdds(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(nil)
+		w := c.worker(t, &commitTap{}, d.update(false), client.CacheOptions{Prefix: "second."})
+		defer w.cl.Close()
+		u := merging
+		u.Execute = func(ctx context.Context, name string, _ client.Completion, r record) error {
+			return w.Set(ctx, name, r)
+		}
+		first, err := client.NewCache(w.p, u, client.CacheOptions{Prefix: "first."})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(first.Set(t.Context(), "a", record{"1"}), w.p.Close(t.Context())); err != nil || d.events(t) != 1 {
+			t.Errorf("Close has stored %d of 1 events: %v", d.events(t), err)
+		}
+	}, oneNode)
+}
+
+func TestProcessCloseDoesNotSendSavedUpdates(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for name, tt := range map[string]struct {
+			fail func(w *worker)
+			want error
+		}{
+			"Close fails":     {fail: func(w *worker) { w.Close(cancelled) }},
+			"ExpireAll fails": {fail: func(w *worker) { w.ExpireAll(cancelled) }, want: client.ErrNotApplied},
+			"session is lost": {fail: func(w *worker) { w.do("SESSION.CLOSE", w.p.ID()); <-w.p.Context().Done() }},
+		} {
+			d := newDatabase(nil)
+			w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
+			w.fill("k", 3)
+			tt.fail(w)
+			saved := maps.Collect(w.All())
+			if err := w.p.Close(t.Context()); !errors.Is(err, tt.want) || len(saved) != 3 || d.events(t) != 0 {
+				t.Errorf("%s: %d events are saved and %d stored; Close = %v, want %v", name, len(saved), d.events(t), err, tt.want)
+			}
+			w.cl.Close()
+		}
+	}, oneNode)
+}
+
+func TestProcessCloseReportsWhatRemains(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() })
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
+		defer w.cl.Close()
+		w.set("hung", "1")
+		began := time.Now()
+		if err := w.p.Close(t.Context()); !errors.Is(err, client.ErrPending) || time.Since(began) > client.DefaultTimeout+time.Second {
+			t.Errorf("Close with a hung database = %v after %v, want ErrPending", err, time.Since(began))
+		}
+
+		w = c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{Prefix: "other."}))
+		defer w.cl.Close()
+		w.fill("k", 3)
+		w.net.down.Store(true)
+		began = time.Now()
+		err := w.p.Close(t.Context())
+		unmerged := errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
+		if !unmerged || errors.Is(err, client.ErrPending) || time.Since(began) > 6*time.Second {
+			t.Errorf("Close in an outage = %v after %v, want an error within the TTL", err, time.Since(began))
+		}
+		w.net.down.Store(false)
+		if left := maps.Collect(w.All()); len(left) != 3 {
+			t.Errorf("All yields %v, and Unknown %v; want 3 unmerged updates", left, maps.Collect(w.Unknown()))
+		}
+	}, oneNode)
 }
