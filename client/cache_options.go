@@ -30,8 +30,8 @@ var (
 // Update holds the callbacks of a [Cache] for records of type T. They may be called concurrently. A panic counts as an
 // error, except that [Cache.Set] passes on a panic of Merge.
 type Update[T any] struct {
-	// Merge combines an update (from) with the value accumulated so far (before). It must not modify either, or call
-	// the cache.
+	// Merge combines an update (from) with the value accumulated so far (before). It may modify and return either. It
+	// must not call the cache.
 	Merge func(before, from T) T
 	// Execute stores a finished record; name is the one passed to [Cache.Set]. It is called in the background, up to
 	// eight times at once, when the last reference to the resource is released or [CacheOptions.Hard] has passed. If

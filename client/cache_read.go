@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Get returns the cached, unexpired update for name and marks it as used. It includes the changes that checkpoints have
-// merged. The caller must not modify it.
+// Get returns a copy of the cached, unexpired update for name and marks it as used. It includes the changes that
+// checkpoints have merged.
 func (c *Cache[T]) Get(name string) (record T, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,22 +32,25 @@ func (c *Cache[T]) Get(name string) (record T, ok bool) {
 	return c.combine(changes)
 }
 
-// combine merges changes, oldest first, or returns false if there is none. It works on copies, because a merge may be
-// sending the originals.
+// combine merges changes, oldest first, or returns false if there is none. It works on copies, because Merge and the
+// caller may modify them, and a merge may be sending the originals.
 func (c *Cache[T]) combine(changes []T) (all T, ok bool) {
-	if len(changes) == 1 {
-		return changes[0], true
-	}
 	for _, change := range changes {
-		if own, err := c.codec.clone(change); err == nil {
-			change = own
-		}
+		change = c.copyOf(change)
 		if ok {
 			change = c.u.Merge(all, change)
 		}
 		all, ok = change, true
 	}
 	return all, ok
+}
+
+// copyOf returns a copy of a change, or the change itself if Merge has made it impossible to encode, and so to send.
+func (c *Cache[T]) copyOf(change T) T {
+	if own, err := c.codec.clone(change); err == nil {
+		return own
+	}
+	return change
 }
 
 // unmerged returns the changes of an entry that are certainly not merged. c.mu must be held.
@@ -173,12 +176,12 @@ func (c *Cache[T]) Unknown() iter.Seq2[string, T] {
 		for name, e := range c.entries {
 			for _, part := range e.withPrevious() {
 				if (part.frozen() || part.withheld) && !part.changed.IsZero() {
-					all = append(all, named[T]{name, part.record})
+					all = append(all, named[T]{name, c.copyOf(part.record)})
 				}
 			}
 		}
 		for _, e := range c.unknown {
-			all = append(all, named[T]{e.name, e.record})
+			all = append(all, named[T]{e.name, c.copyOf(e.record)})
 		}
 		c.mu.Unlock()
 		yieldAll(all, yield)

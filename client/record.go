@@ -159,8 +159,11 @@ func (c *Cache[T]) encode(e *cached[T], stored []byte, storedType string) (paylo
 		before, err = c.codec.unmarshal(stored)
 		if err == nil {
 			err = recovering(func() error {
-				record = c.u.Merge(before, record)
-				return nil
+				from, err := c.codec.clone(e.record) // Merge may modify it, and a conflict repeats the call
+				if err == nil {
+					record = c.u.Merge(before, from)
+				}
+				return err
 			})
 		} else if !c.isForeign(storedType) || errors.Is(err, ErrUnknownField) {
 			// The stored record is corrupt, or has a field that this program would drop. It is left as it is, and the

@@ -602,3 +602,46 @@ func TestUnmergeableUpdateStopsOnlyItsOwnName(t *testing.T) {
 		}
 	}, oneNode)
 }
+
+func TestMergeAndReadersMayModifyTheirValues(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		type counts = map[string]int
+		var stored atomic.Int64
+		var beforeMerge func()
+		cl, p := c.openProcess(client.ProcessOptions{})
+		defer cl.Close()
+		open := func() *client.Cache[counts] {
+			cache, err := client.NewCache(p, client.Update[counts]{
+				Merge: func(before, from counts) counts {
+					if f := beforeMerge; f != nil {
+						beforeMerge = nil
+						f()
+					}
+					from["n"] += before["n"]
+					return from
+				},
+				Execute: func(_ context.Context, _ string, _ client.Completion, r counts) error {
+					stored.Add(int64(r["n"]))
+					return nil
+				},
+			}, client.CacheOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return cache
+		}
+		ctx, first, rival, last := t.Context(), open(), open(), open()
+		err := errors.Join(first.Set(ctx, "a", counts{"n": 1}), rival.Set(ctx, "a", counts{"n": 10}),
+			last.Set(ctx, "a", counts{"n": 100}), first.MergeAll(ctx))
+		got, _ := last.Get("a")
+		got["n"] += 1000
+		for _, listed := range last.All() {
+			listed["n"] += 10000
+		}
+		beforeMerge = func() { rival.MergeAll(ctx) } // a conflict
+		if err = errors.Join(err, last.Close(ctx)); err != nil || stored.Load() != 111 {
+			t.Errorf("stored %d, want 111: %v", stored.Load(), err)
+		}
+	}, oneNode)
+}
