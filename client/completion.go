@@ -15,8 +15,9 @@ import (
 //
 // One process at a time executes a completion, and a resource's completions run in generation order. Execution
 // is at least once: if a process dies after storing the result but before reporting it, another executes the
-// completion again. For exactly-once results, store Generation with the result and skip any completion whose
-// Generation is not larger.
+// completion again. For exactly-once results in PostgreSQL or SQLite, use the package sqlguard. In another database,
+// keep one Generation per resource and database number, apart from your own rows, which several resources may write.
+// Store it in the transaction of the result, and skip any completion whose Generation is not larger.
 type Completion struct {
 	// Resource is the name that was passed to [Process.Reference].
 	Resource string

@@ -10,8 +10,9 @@ class Completion(NamedTuple):
 
     One process at a time executes a completion, and those of a resource run in generation order. Execution is at least
     once: if the process dies after storing the result but before acknowledging it, another process executes the
-    completion again. To count each result exactly once, store the generation with the result, and skip completions
-    whose generation is not greater than the stored one.
+    completion again. To count each result exactly once in PostgreSQL or SQLite, use phonond.sqlguard. In another
+    database, keep one generation per resource and database number, apart from your own rows, which several resources
+    may write. Store it in the transaction of the result, and skip completions whose generation is not greater.
     """
 
     resource: str

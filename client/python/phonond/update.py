@@ -52,7 +52,9 @@ class Update:
     with the whole record. If that process dies, another one takes over.
 
     execute runs at least once: a process may die after storing the record but before acknowledging it. To store each
-    record exactly once, store generation with it, and do nothing unless the stored generation is lower.
+    record exactly once in PostgreSQL or SQLite, use phonond.sqlguard. In another database, keep one generation per
+    resource_id and database number, apart from your own rows, which several resources may write. Store it in the
+    transaction of the record, and do nothing unless the stored generation is lower.
 
     :param process: holds the reference. Default: a global Process
     :param _id: the record's key in the application's database. Default: its key in the LruCache
