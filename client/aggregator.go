@@ -229,7 +229,8 @@ func (a *Aggregator[K, V]) Add(ctx context.Context, key K, values V) error {
 // further on without having called Position, or if it brings other keys than those that were counted at a source's
 // first positions or at its last, as a rotated file does. So a key must not depend on when the event is read. Each
 // further event of that source then gets the same error, until Position is called. So it does once the cluster has
-// refused a batch that skips the event at which another reader has begun, as after a rebalance.
+// refused a batch that skips the event at which another reader has begun, as after a rebalance, and if a reader
+// goes on where it was after [ErrSourceLost], past events that are not counted.
 //
 // A reader's first event may wait up to [Config.Timeout] for the cluster. So may, once, the last counted event of a
 // source that release 0.7.0 began.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"reflect"
+	"slices"
 
 	"phonond/client/internal/cell"
 )
@@ -11,6 +12,10 @@ type rowsEvent[K comparable] struct {
 	keys   []K
 	values []value // one per column for the first key, then for the second, and so on
 	size   int     // bytes of text in the keys and values
+}
+
+func (e *rowsEvent[K]) equals(other *rowsEvent[K]) bool {
+	return slices.Equal(e.keys, other.keys) && slices.Equal(e.values, other.values)
 }
 
 // needsTypes reports whether AGG.ADD takes the rows only with the option TYPES.

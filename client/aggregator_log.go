@@ -75,6 +75,12 @@ func (l logLedger[K, V]) Resume(ctx context.Context, source string) (position in
 	if errors.Is(err, ErrSourceLost) {
 		err = logfile.ErrChanged
 	}
+	if err == nil { // the log reader does resume there, and the lost lines may have been those of another file
+		s := l.a.sender
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.sources[source].loss = loss[K]{}
+	}
 	return at.Offset(), !at.IsZero(), err
 }
 

@@ -36,9 +36,14 @@ type source[K comparable] struct {
 	told    bool // the chain's error has been returned to the application
 	reader
 
-	// These serve [source.doubt].
-	warned  bool     // a doubt has been logged
-	reached Position // the previous event before the source was lost, if it was
+	warned bool // a doubt has been logged
+	loss   loss[K]
+}
+
+// loss is where a reader was when its source was lost. It is zero if there was no loss.
+type loss[K comparable] struct {
+	reached, earlier Position     // see [reader.last] and [reader.earlier]
+	event            rowsEvent[K] // the one at reached
 }
 
 // reader is what the application has done with a source since its position was read.
@@ -46,6 +51,7 @@ type reader struct {
 	asked      bool     // it has called Position
 	admitted   Position // where the cluster has let it begin
 	last       Position // the position of the previous event, even if that was ignored
+	earlier    Position // that of the latest event with rows before it
 	comparison comparison
 	supplement supplement
 }
@@ -63,14 +69,31 @@ func (s *source[K]) needsAdmission(first Position) bool {
 	return s.counted.IsZero() || !s.asked
 }
 
+// skips reports whether the first event after a loss passes over events that the application has added, and that are
+// not counted. Positions alone do not tell, because a reader may add several events as one, at the last position. But
+// such an event has the keys of the lost one, and differs from it if an earlier one was lost too.
+func (s *source[K]) skips(first Position, e *rowsEvent[K]) bool {
+	l := &s.loss
+	if len(l.event.keys) == 0 || first.kind != l.reached.kind || !first.after(l.reached) || !s.counted.before(l.reached) {
+		return false
+	}
+	keys := make(map[K]bool, len(e.keys))
+	for _, key := range e.keys {
+		keys[key] = true
+	}
+	return slices.ContainsFunc(l.event.keys, func(key K) bool { return !keys[key] }) ||
+		s.counted.before(l.earlier) && e.equals(&l.event)
+}
+
 // doubt returns a warning if the first event after a loss suggests that the reader has asked for the position, but not
 // resumed from there. It is no error, because positions need not be consecutive.
 func (s *source[K]) doubt(first Position) string {
-	goesOn := !s.reached.IsZero() && first.kind == s.reached.kind && first.after(s.reached)
-	if goesOn && (s.counted.before(s.reached) || !first.after(s.counted)) {
+	reached := s.loss.reached
+	goesOn := !reached.IsZero() && first.kind == reached.kind && first.after(reached)
+	if goesOn && (s.counted.before(reached) || !first.after(s.counted)) {
 		return fmt.Sprintf("the source was lost at %v and is at position %v, but its reader goes on at %v, so events "+
 			"may be skipped; read on from Position, and give each consumer of a stream's group its own source",
-			s.reached, s.counted, first)
+			reached, s.counted, first)
 	}
 	return ""
 }
@@ -98,7 +121,7 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	case !src.counted.IsZero() && at.kind != src.counted.kind:
 		return "", fmt.Errorf("%w: %s is at %v, and %v is of another kind",
 			ErrRecord, src.chain.name, src.counted, at)
-	case at == src.last && slices.Equal(s.event.keys, src.event.keys) && slices.Equal(s.event.values, src.event.values):
+	case at == src.last && s.event.equals(&src.event):
 		return "", nil // the same event again
 	case at == src.last:
 		return "", fmt.Errorf(
@@ -111,6 +134,12 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	}
 
 	first := src.last.IsZero()
+	if first && src.skips(at, &s.event) {
+		src.chain.lost, src.told = fmt.Errorf("%w: the events of the source %q of %s up to position %v were lost, "+
+			"but its reader goes on at %v; call Position, and read on from there",
+			ErrMismatch, name, s.cluster.schema.name, src.loss.reached, at), true
+		return "", src.chain.lost
+	}
 	if first && src.needsAdmission(at) {
 		return "", errNotAdmitted
 	}
@@ -135,6 +164,9 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 	if at.after(src.counted) {
 		s.add(src.chain, &s.event, at)
 		src.counted = at
+	}
+	if len(src.event.keys) > 0 {
+		src.earlier = src.last
 	}
 	src.last = at
 	// The source keeps this event to recognize a repetition. Swapping the buffers avoids a copy.
@@ -248,12 +280,14 @@ func (s *sender[K]) resume(state sourceState, asked bool) (Position, error) {
 	case !asked: // another goroutine has resumed it meanwhile
 		return src.counted, nil
 	case src.told: // the application knows of the loss
-		fresh.reached = src.last
+		if !src.last.IsZero() {
+			fresh.loss = loss[K]{reached: src.last, earlier: src.earlier, event: src.event}
+		}
 		fresh.warned = src.warned
 	case src.chain.lost == nil && src.chain.acknowledged == cell:
 		// The cluster is where this process left it. The application may rewind, so any position may come next.
 		if !src.last.IsZero() {
-			src.reached = Position{}
+			src.loss = loss[K]{}
 		}
 		if src.chain.open != nil { // another goroutine has added since the flush
 			s.seal(src.chain)

@@ -173,3 +173,36 @@ func TestFlushComparesTheSourcesOnlyIfTheIncarnationHasChanged(t *testing.T) {
 		t.Errorf("after a change: %v", err)
 	}
 }
+
+func TestReaderThatGoesOnPastItsLostEventsIsRefusedUntilItAsksForThePosition(t *testing.T) {
+	for _, tt := range []struct {
+		what    string
+		lost    []string
+		at      int64
+		key     string
+		n       int64
+		refused bool
+	}{
+		{"goes on with another key", []string{"3"}, 4, "other", 1, true},
+		{"goes on with an equal event", []string{"3", "4"}, 5, "home", 1, true},
+		{"resumes", []string{"3", "4"}, 3, "home", 1, false},
+		{"adds several events as one", []string{"3", "4"}, 5, "home", 3, false},
+		{"adds an event and a filtered one as one", []string{"3"}, 4, "home", 1, false},
+	} {
+		ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+		a, rival := newReader(t, c, name), newReader(t, c, name)
+		check(errors.Join(readAt(t, a, "1"), readAt(t, rival, "2")))
+		if err := readAt(t, a, tt.lost...); !errors.Is(err, client.ErrSourceLost) {
+			t.Fatalf("%s: got %v, want ErrSourceLost", tt.what, err)
+		}
+		must(a.Position(ctx, "log"))
+		for range 2 { // the refusal sticks
+			err := a.AddFrom(ctx, "log", client.Offset(tt.at), tt.key, visit{N: tt.n})
+			if tt.refused != isMismatch(err, "goes on at") || !tt.refused && err != nil {
+				t.Errorf("a reader that %s got %v", tt.what, err)
+			}
+		}
+		must(a.Position(ctx, "log"))
+		check(readAt(t, a, "9")) // the lost events may be gone from the source
+	}
+}

@@ -254,7 +254,7 @@ class Aggregator(Generic[V]):
                         event = known.chain, position, key, count
                         sender.queue.append(event)
                         known.counted = position
-                        known.last = event
+                        known.earlier, known.last = known.last, event
                         return sender.background.wake() if self._closed else None
 
         fresh: Seen = set()
@@ -315,6 +315,8 @@ class Aggregator(Generic[V]):
             self._sender.queue.append(event)
             source.counted = order
             source.steady = True
+        if source.last is not None and source.last[1] != order:
+            source.earlier = source.last
         source.last = event
 
     def _wait_for_room(self) -> None:
@@ -451,7 +453,10 @@ class _Ledger:
 
     def resume(self, source: str) -> Optional[Position]:
         self._flush()
-        return self._aggregator.position(source)
+        position = self._aggregator.position(source)
+        # The log reader does resume there, and the lost lines may have been those of another file.
+        self._aggregator._sources[source].loss = None
+        return position
 
     def added(self, source: str) -> int:
         known = self._aggregator._sources.get(source)

@@ -8,6 +8,7 @@ import socket
 import sqlite3
 import threading
 import time
+from contextlib import nullcontext
 from typing import Any, List
 from unittest import mock
 
@@ -180,6 +181,27 @@ class SourcesTest(LossCase):
             second.add("home", {"n": 1}, source="log", position="3-0")
         [warning] = self.warnings
         self.assertRegex(warning, "3-0 .* is ignored.* a source of its own")
+
+    def test_reader_that_goes_on_past_its_lost_events_is_refused_until_it_asks_for_the_position(self) -> None:
+        for source, lost, at, key, n, refused in (
+                ("goes on with another key", [3], 4, "other", 1, True),
+                ("goes on with an equal event", [3, 4], 5, "home", 1, True),
+                ("resumes", [3, 4], 3, "home", 1, False),
+                ("adds several events as one", [3, 4], 5, "home", 3, False),
+                ("adds an event and a filtered one as one", [3], 4, "home", 1, False)):
+            with self.subTest(source), self.adder() as views, self.adder() as rival:
+                for position, reader in (1, views), (2, rival):
+                    reader.add("home", {"n": 1}, source=source, position=position)
+                    reader.flush()
+                for position in lost:
+                    views.add("home", {"n": 1}, source=source, position=position)
+                self.assertRaises(phonond.SourceLostError, views.flush)
+                views.position(source)
+                for _ in range(2):  # the refusal sticks
+                    with self.assertRaisesRegex(phonond.MismatchError, "goes on at") if refused else nullcontext():
+                        views.add(key, {"n": n}, source=source, position=at)
+                views.position(source)
+                views.add("home", {"n": 1}, source=source, position=9)  # the lost events may be gone from the source
 
     def test_unknown_position_names_why_nothing_is_stored(self) -> None:
         client = phonond.Client(nodes(), db=1, timeout=1)

@@ -3,7 +3,7 @@
 import logging
 import shlex
 from functools import partial
-from typing import Callable, Optional
+from typing import Callable, NamedTuple, Optional
 
 import redis
 
@@ -38,6 +38,27 @@ def refuse_to_block(step: Callable[[], None]) -> None:
     raise WouldBlock(step)
 
 
+class Loss(NamedTuple):
+    """The last two events of a reader whose source was lost."""
+
+    last: Event
+    earlier: Optional[Event]
+
+    def is_skipped_by(self, order: int, rows: Rows, counted: Optional[int]) -> bool:
+        """Whether the first event after the loss passes over events that were added, and are not counted.
+
+        Positions alone do not tell, because a reader may add several events as one, at the last position. But such an
+        event has the keys of the lost one, and differs from it if an earlier one was lost too.
+        """
+        def is_lost(event: Optional[Event]) -> bool:
+            return event is not None and bool(rows_of(event)) and (counted is None or counted < event[1])
+
+        reached, lost = self.last[1], rows_of(self.last)
+        if not is_lost(self.last) or order <= reached or (order > MAX_INTEGER) != (reached > MAX_INTEGER):
+            return False
+        return not {key for key, _ in lost} <= {key for key, _ in rows} or is_lost(self.earlier) and rows == lost
+
+
 class Reader:
     """One process's reading of a source.
 
@@ -49,6 +70,7 @@ class Reader:
         self.counted = chain.order  # events up to this position are counted, or in the queue
         self.located = False  # whether the application has asked for the position, or added an event
         self.contested = False  # whether the application has just resumed after a SourceLostError
+        self.loss: Optional[Loss] = None  # where the reader was then, until its next event
         self.inherited = entry is None  # whether only the parent process has used it
         self._registry = registry
         self._blocking = blocking
@@ -58,6 +80,7 @@ class Reader:
         """Lets the next event have any position."""
         self.steady = False  # whether an event after counted needs no further check
         self.last: Optional[Event] = None  # the previous event
+        self.earlier: Optional[Event] = None  # the one before it
         self._begun = False  # whether the cluster has accepted the position of the first event
         self._compared = entry is not None  # whether the comparison has the cluster's samples
         self._comparison = Comparison(entry.head, entry.tail) if entry else Comparison([], [])
@@ -83,12 +106,21 @@ class Reader:
             raise ValueError(f"{self.chain.name.decode()} is at {position_of(self.counted)!r}, and "
                              f"{position_of(order)!r} is of another kind")
         if self.last is None:
+            self._check_loss(order, rows)
             self._check_first(order)
         if order >= self._comparison.next and not self._comparison.agrees(order, rows):
             self._refuse_other_source(order)
         if self._supplement is not None and self._supplement.is_complete_with(order, rows):
             self._blocking(partial(self._send, self._supplement))
         return self.counted is None or order > self.counted
+
+    def _check_loss(self, order: int, rows: Rows) -> None:
+        loss, self.loss = self.loss, None
+        if loss is not None and loss.is_skipped_by(order, rows, self.counted):
+            raise self._stop(MismatchError(
+                f"the events of the source {self.chain.name.decode()} of {self._registry.aggregator} up to position "
+                f"{position_of(loss.last[1])} were lost, but its reader goes on at {position_of(order)}. Call "
+                "position, and read on from there"))
 
     def _check_first(self, order: int) -> None:
         counted = self.counted

@@ -11,7 +11,7 @@ from ..runtime.claims import Latch
 from ..runtime.clock import now
 from .cluster import CONTACT_TIME, Cluster
 from .positions import Position, parse_position, position_of
-from .reader import Blocking, Reader
+from .reader import Blocking, Loss, Reader
 from .registry import Registry
 from .rows import label
 from .sender import Chain
@@ -80,6 +80,8 @@ class Sources(Dict[str, Reader]):
 
         source = Reader(self._registry, self._blocking, Chain("SOURCE", encoded, cell, order), entry)
         source.contested = known is not None and isinstance(known.chain.lost, SourceLostError)
+        if known is not None and known.last is not None and known.chain.lost is not None:
+            source.loss = Loss(known.last, known.earlier)
         self[name] = source
         return source
 
