@@ -326,7 +326,8 @@ func (a *Aggregator[K, V]) Flush(ctx context.Context) error {
 // that they are safe in the cluster, but not stored yet. If the flush fails, Close may be called again. If ctx is done,
 // Close still tries for up to five seconds.
 //
-// It may wait up to [AggregatorOptions.TTL] for the other processes.
+// It may wait up to [AggregatorOptions.TTL] for the other processes. It returns [ErrConfig] if
+// [AggregatorOptions.Store] was called, and has never used its transaction.
 func (a *Aggregator[K, V]) Close(ctx context.Context) error {
 	ctx, cancel := withGracePeriod(ctx)
 	defer cancel()

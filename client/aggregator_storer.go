@@ -161,6 +161,9 @@ func (s *storer[K, V]) leaveOnce(ctx context.Context) (err error) {
 		slog.Warn("phonond: the guard in phonond_aggregators could not be compared with the cluster, so a database "+
 			"that is behind would go unnoticed", "name", s.cluster.schema.name, "error", s.start.failure)
 	}
+	if s.use.outside() && !errors.Is(err, errOutside) {
+		err = errors.Join(err, fmt.Errorf("the aggregator %s: %w", s.cluster.schema.name, errOutside))
+	}
 	if s.process != nil {
 		s.process.Close(ctx) // if that fails, the session expires
 	}

@@ -116,7 +116,7 @@ func TestStoreThatUsesThePoolIsReportedOnce(t *testing.T) {
 			w.add("/")
 			until(t, func() error { return equal(totals(t, pool)["/"], n+1) })
 		}
-		check(t, w.Close(t.Context()))
+		wantError(t, w.Close(t.Context()), client.ErrConfig, "through tx")
 		if got := w.reported(client.ErrConfig); len(got) != 1 || !strings.Contains(got[0], "through tx") {
 			t.Errorf("reported %q", got)
 		}
@@ -140,7 +140,8 @@ func TestStoreThatUsesThePoolIsBisectedButNotProbed(t *testing.T) {
 			check(t, equal(smallest.Load(), 3))
 			d.wantWaiting(t, 3, 0)
 		} else {
-			check(t, errors.Join(err, equal(len(w.reported(client.ErrConfig)), 1)))
+			wantError(t, err, client.ErrConfig, "through tx")
+			check(t, equal(len(w.reported(client.ErrConfig)), 1))
 			d.wantWaiting(t, 0, 1)
 		}
 	})

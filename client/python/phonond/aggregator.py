@@ -397,7 +397,8 @@ class Aggregator(Generic[V]):
         """Flushes, and waits until the rows are stored, or left to another worker that stores them.
 
         A PendingError means that the rows are safe in the cluster, but not stored yet. It is a MismatchError if the
-        database is behind the cluster, was written by another one, or is not where the aggregator is stored.
+        database is behind the cluster, was written by another one, or is not where the aggregator is stored. A
+        ConfigError means that store was called, and has never used its cursor.
 
         It may wait up to ttl for the other workers. on_error must not wait for it.
         """
@@ -422,6 +423,8 @@ class Aggregator(Generic[V]):
         # Events can be lost until they are stored, and after a loss only a storing worker can confirm the positions.
         self._sources.verify(end)
         self._sources.clear()
+        if self._storer is not None:
+            self._storer.check_store()
 
     def _exit(self, close: bool) -> None:
         if not self._started:  # this process is a child that has not used it

@@ -115,8 +115,9 @@ class DatabasesTest(AggregatorCase):
         self.assertNotIn(phonond.ConfigError, map(type, self.errors))
 
     def assert_outside_is_reported(self, connect: Callable[[], Any]) -> None:
-        with self.storer(connect=connect, store=lambda *_: self.sql("DELETE FROM views")) as views:
-            views.add("ann", {"n": 1})
+        views = self.storer(connect=connect, store=lambda *_: self.sql("DELETE FROM views"))
+        views.add("ann", {"n": 1})
+        self.assertRaisesRegex(phonond.ConfigError, "has not used its cursor", views.close)
         self.assertIn("has not used its cursor", str(self.errors.pop()))
 
     def postgres(self) -> Dict[str, Any]:
@@ -219,8 +220,9 @@ class DatabasesTest(AggregatorCase):
             with psycopg.connect(**address, autocommit=True) as other:
                 for row in rows:
                     other.execute(POSTGRES_UPSERT, row)
-        with self.storer(connect=lambda: psycopg.connect(**address), store=store) as views:
-            views.add_many((key, {"n": 1}) for key in ("a", "b", "far too long", "z"))
+        views = self.storer(connect=lambda: psycopg.connect(**address), store=store)
+        views.add_many((key, {"n": 1}) for key in ("a", "b", "far too long", "z"))
+        self.assertRaises(phonond.ConfigError, views.close)
         self.assertEqual((self.totals().keys(), len(self.records("dead"))), ({"a", "b", "z"}, 1))
         self.assertEqual(list(map(type, self.errors)), [phonond.ConfigError, phonond.DeadLetterError])
 

@@ -122,6 +122,11 @@ class Storer:
                 "the guard of the aggregator %s could not be compared with the cluster, so a database that is behind "
                 "would go unnoticed: %s", self._cluster.schema.name, self._check_failure)
 
+    def check_store(self) -> None:
+        """Raises if store was called, and has never used the transaction."""
+        if self._history.writes_outside():
+            raise self._history.outside_error()
+
     def _store_rest(self, end: float, patient: bool) -> None:
         last = 0
         lost_claims = 0

@@ -80,10 +80,13 @@ class History:
         if self._inside or self._outside or error is not None and unwrapped(error) is error:
             return
         self._outside = True
-        self._cluster.report(ConfigError(
+        self._cluster.report(self.outside_error())
+
+    def outside_error(self) -> ConfigError:
+        return ConfigError(
             "store has not used its cursor. Whatever it writes in another way is outside the transaction of "
             f"{self._cluster.schema.name}, and counts again in each retry. Write through the cursor, or, for Django's "
-            "ORM, let connect return Django's connection"))
+            "ORM, let connect return Django's connection")
 
     def note_failure(self, generation: int) -> float:
         """Returns how much longer the generation must fail before it is probed."""
