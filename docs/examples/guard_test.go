@@ -163,7 +163,7 @@ func newCache(
 	c *client.Client, p *client.Process, db *sql.DB, write func(context.Context, *sql.Tx, client.Record[visits]) error,
 ) (*client.Cache[visits], error) {
 	return client.NewCache(p, client.Update[visits]{
-		Merge: func(before, from visits) visits { // must not modify its arguments
+		Merge: func(before, from visits) visits {
 			all := slices.Sorted(slices.Values(slices.Concat(before, from)))
 			return all[max(len(all)-3, 0):]
 		},
