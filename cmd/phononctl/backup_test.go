@@ -65,6 +65,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"aggregators":           (*backupHarness).aggregators,
 		"resources in use":      (*backupHarness).resourcesInUse,
 		"not empty":             (*backupHarness).notEmpty,
+		"no keys":               (*backupHarness).noKeys,
 		"verdict":               (*backupHarness).verdict,
 		"golden files":          (*backupHarness).goldenFiles,
 	} {
@@ -403,7 +404,7 @@ func (r *backupHarness) prefixes() {
 	r.write("nothing")
 	r.ctl(exitOK, "", "backup", "nothing")
 	code, stdout, _ = run("--addr", r.addr, "restore", "--replace", "--dry-run", "-o", "json", "nothing")
-	if code != exitOK || !strings.Contains(stdout, `"places": []`) {
+	if code != exitPartial || !strings.Contains(stdout, `"places": []`) {
 		r.Errorf("exit code %d\n%s", code, stdout)
 	}
 	r.ctl(exitOK, "", "restore", "good")
@@ -448,6 +449,29 @@ func (r *backupHarness) notEmpty() {
 		expect(r.T, "", "restore good --addr "+r.addr, exitFailed, "has "+count+" in region", "--with-users")
 	}
 	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "--with-users", "good")
+}
+
+func (r *backupHarness) noKeys() {
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "backup", "keyless")
+	r.write("backup.conf", []byte("enabled=true\n"))
+	r.ctl(exitOK, "", "backup", "--nightly", "backup.conf", "nights") // it has the job's own lock
+	nightly, _ := filepath.Glob("nights/*.backup")
+	if len(nightly) != 1 {
+		r.Fatalf("nightly backups: %q", nightly)
+	}
+	for _, file := range []string{"keyless", nightly[0]} {
+		r.do("FLUSHALL")
+		r.ctl(exitPartial, "the backup has no keys: cluster", "restore", "--replace", "--save", "none", file)
+		r.ctl(exitPartial, "the backup has no keys: cluster", "restore", file)
+		r.ctl(exitOK, "", "restore", "good")
+		r.ctl(exitFailed, "--replace would only delete", "restore", "--replace", "--save", "none", file)
+	}
+
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "restore", "--replace", "--save", "undo-to-nothing", "good")
+	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "undo-to-nothing")
+	r.ctl(exitOK, "", "restore", "good")
 }
 
 func (r *backupHarness) verdict() {

@@ -107,6 +107,7 @@ func TestRestoreKeepsNewerKeysOfMirrorAndSaysSo(t *testing.T) {
 	t.Parallel()
 	target, file := proctest.RunRedis(t), filepath.Join(t.TempDir(), "backup")
 	old := startMirrored(t, target, "", "east")
+	callOK(t, old.RESP, "SET", "earlier.1", "7")
 	old.ctl("backup", file)
 	callOK(t, old.RESP, "SET", "later.1", "7")
 	waitForCopy(t, target, 0, "later.1")

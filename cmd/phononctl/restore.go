@@ -22,7 +22,8 @@ import (
 var restoreHelp = topic{
 	summary: "Restore a backup",
 	about: "Restore a backup into an empty cluster, or replace the existing keys. FILE may be gzipped, or - " +
-		"for standard input. The exit code is 4 if the backup is partial, or if a part of it is skipped.",
+		"for standard input. The exit code is 4 if the backup is partial or has no keys, or if a part of it is " +
+		"skipped.",
 	usage: []string{"restore FILE", "restore --replace [flags] FILE", "restore --cancel"},
 	examples: []string{
 		"Fill a new cluster", "phononctl restore monday.backup",
@@ -114,7 +115,7 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 				plural(n.Users, "user"), plural(n.Settings, "setting"), plural(n.Rules, "placement rule"))
 			rows = append(rows, []string{"with", counts})
 		}
-		if expired := r.Keys() - r.Restored; expired > 0 {
+		if expired := r.Keys() - r.Restored; expired > 0 && !r.Empty() {
 			rows = append(rows, []string{"expired since the backup", plural(expired, "key")})
 		}
 		for _, g := range r.Groups {
@@ -123,7 +124,16 @@ func (a *app) restoreBackup(ctx context.Context, name string, keysOnly, withUser
 		return rows
 	})
 	skipped := a.reportSkipped(r.Applied)
-	return cmp.Or(err, a.reportGaps(r.Header), skipped)
+	return cmp.Or(err, a.reportGaps(r.Header), reportEmpty(r.Summary), skipped)
+}
+
+// reportEmpty returns an error for a backup without keys. After a loss, the newest nightly backup is often one.
+func reportEmpty(s backup.Summary) error {
+	if !s.Empty() || s.Undo {
+		return nil
+	}
+	return partly("the backup has no keys: %s\nIf you expected keys, start no clients yet, and restore a backup from "+
+		"before the loss. After a rebuild, that has the old cluster's id", s.Source())
 }
 
 // replaceFlags holds the flags of an in-place restore.
@@ -155,6 +165,7 @@ func (a *app) replaceKeys(ctx context.Context, name string, o replaceFlags) erro
 	saved := false
 	j, done := a.job()
 	j.WithUsers = o.users
+	j.RefuseEmpty = true
 	r, pending, err := j.Replace(ctx, in, o.prefix, o.dryRun, func(write func(io.Writer) error) error {
 		if o.save == "none" {
 			return nil
@@ -323,7 +334,7 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 		return partly("resources not restored because they are in use: %d, such as %q (-o json lists all). "+
 			"To restore them, stop their workers and restore again", n, inUse[:min(n, 5)])
 	}
-	return err
+	return cmp.Or(reportEmpty(r.Summary), err)
 }
 
 // describeReplacement tells what an in-place restore has done besides replacing keys, and what it leaves by design.

@@ -33,6 +33,9 @@ type Job struct {
 	Partial bool
 	// Accept, if not nil, sees a backup's header before Create writes anything. An error ends the backup.
 	Accept func(Header) error
+	// RefuseEmpty makes Replace fail if it would delete keys for a backup that is [Summary.Empty], unless that backup
+	// undoes an earlier Replace.
+	RefuseEmpty bool
 	// KeysOnly makes Restore ignore the backup's users, settings and placement rules.
 	KeysOnly bool
 	// WithUsers makes Replace restore the backup's users and settings too. Restore needs it for the metadata of the
@@ -45,6 +48,7 @@ type Job struct {
 	// closedBy is the id of an unfinished restore because of which the cluster rejects clients, if any. The job passes
 	// it to PHONON.BACKUP, so that it may take a backup nevertheless.
 	closedBy string
+	saving   bool // the job's backups hold the keys that it is about to replace
 }
 
 // Progress returns the job's current progress.
@@ -74,8 +78,15 @@ type Summary struct {
 	Bytes     int64 `json:"bytes"`
 	TookMs    int64 `json:"took_ms"`
 	MetadataCounts
-	metadata metadata
+	metadata    metadata
+	nightlyLock bool // set by [Job.Verify] if the first key is [NightlyLock]
 }
+
+// NightlyLock is the key of the lock that the nightly job holds while it takes a backup.
+const NightlyLock = "phonond:nightly-backup"
+
+// Empty reports whether a verified backup has no keys of clients.
+func (s Summary) Empty() bool { return s.Keys() == 0 || s.Keys() == 1 && s.nightlyLock }
 
 // GroupSummary describes the contents of one group in a backup.
 type GroupSummary struct {
@@ -149,6 +160,7 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		ClusterID: status.ClusterID,
 		Version:   status.Version,
 		TimeMs:    began.UnixMilli(),
+		Undo:      j.saving,
 	}
 
 	begin := []any{"PHONON.BACKUP", "BEGIN"} // opens the snapshots of all groups

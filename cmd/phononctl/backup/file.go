@@ -11,6 +11,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -42,6 +43,8 @@ type Header struct {
 	Missing []Missing `json:"missing,omitempty"`
 	// Token is the highest fencing token that any reachable replica knew. It is set if a group was unavailable.
 	Token uint64 `json:"token,omitempty"`
+	// Undo marks the backup that an in-place restore takes of the keys that it replaces.
+	Undo bool `json:"undo,omitempty"`
 	// Warnings tell what else the backup lacks.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -59,6 +62,12 @@ func (h Header) origin() string { return cmp.Or(h.OriginID, h.ClusterID) }
 
 func (h Header) lacksUsers() bool {
 	return slices.ContainsFunc(h.Warnings, func(w string) bool { return strings.HasPrefix(w, "the backup has no users") })
+}
+
+// Source names the cluster that made the backup, and the time. The id is as short as in the names of nightly backups.
+func (h Header) Source() string {
+	return fmt.Sprintf("cluster %q with the id %.8s made it at %s",
+		h.Cluster, h.ClusterID, time.UnixMilli(h.TimeMs).UTC().Format(time.RFC3339))
 }
 
 // Lacks names the missing groups and their keys.

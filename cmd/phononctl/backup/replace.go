@@ -136,7 +136,14 @@ func (r *replacement) check(ctx context.Context) (err error) {
 			r.prefix)
 	}
 
+	deletes := slices.ContainsFunc(r.sortedPlaces(), func(p Place) bool { return p.Deleted > 0 })
+	if r.RefuseEmpty && r.Summary.Empty() && !r.Summary.Undo && deletes && !r.Repeated {
+		return fmt.Errorf("the backup has no keys, so --replace would only delete: %s\n"+
+			"Choose a backup from before the loss. To delete all keys, use FLUSHALL", r.Summary.Source())
+	}
+
 	r.closedBy = s.ID
+	r.saving = true
 	err = r.checkCapacity(ctx)
 	if errprefix.NoCapacity.Matches(err) {
 		return fmt.Errorf("%w\nThe backup is staged alongside the existing keys. Free up capacity, raise the limit, or restore in parts with --prefix",

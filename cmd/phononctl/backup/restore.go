@@ -52,6 +52,10 @@ func (j *Job) verify(
 				return fmt.Errorf("%w: corrupt near byte %d: %s",
 					ErrFile, r.n, strings.TrimPrefix(err.Error(), fsm.ErrBlock.Error()+": "))
 			}
+			if s.Keys() == 1 {
+				items, _ := b.Items() // Count has decoded them
+				s.nightlyLock = s.nightlyLock || len(items) == 1 && string(items[0].Key) == NightlyLock
+			}
 			j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
 			return cmp.Or(ctx.Err(), visit(ctx, b))
 		},
@@ -192,7 +196,7 @@ func (j *Job) load(ctx context.Context, file io.ReadSeeker, id string, r *Restor
 	var last []fsm.Block
 	functions, err = eachBlock(file, func(b fsm.Block) error {
 		items, err := b.Items()
-		if err != nil {
+		if err != nil || r.Empty() { // the nightly job's lock would make the cluster reject the right backup
 			return err
 		}
 		keys, nodelists := fsm.SplitNodelists(items)

@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	lockKey = "phonond:nightly-backup"
+	lockKey = backup.NightlyLock
 	// pollInterval is the time between two tries of the lock. A queued waiter could not tell a held lock from a
 	// group without a quorum.
 	pollInterval = 2 * time.Second
