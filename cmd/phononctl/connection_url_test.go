@@ -76,6 +76,8 @@ func TestURLDatabaseAppliesOnlyToCommandsOnLocksAndRecords(t *testing.T) {
 	for args, want := range map[string]string{
 		"locks --db 0":                 "disagree",
 		"backup file":                  "covers all databases",
+		"restore file":                 "covers all databases",
+		"restore --replace file":       "names database 3",
 		"import --from REDIS":          "names database 3",
 		"import --from REDIS --db 3:0": "names database 3",
 		"import --from REDIS --db 0:3": reachesNode,

@@ -49,6 +49,9 @@ func (a *app) applyURLDatabase(c *cobra.Command) error {
 		return endpoint.Conflict("database", "--db")
 	case f != nil && f.Value == &a.db:
 		a.db = database{number: a.url.DB, given: true}
+	case pathOf(c) == "restore" && c.Flag("replace").Value.String() == "true":
+		return fmt.Errorf("the cluster's URL names database %d, but restore --replace would replace the keys of all "+
+			"databases: if you want that, remove the database from the URL", a.url.DB)
 	case pathOf(c) == "backup", pathOf(c) == "restore":
 		a.notify("phononctl: %s ignores the URL's database: it covers all databases", pathOf(c))
 	}
