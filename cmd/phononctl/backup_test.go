@@ -66,6 +66,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"resources in use":      (*backupHarness).resourcesInUse,
 		"not empty":             (*backupHarness).notEmpty,
 		"no keys":               (*backupHarness).noKeys,
+		"survival goal":         (*backupHarness).survivalGoal,
 		"verdict":               (*backupHarness).verdict,
 		"golden files":          (*backupHarness).goldenFiles,
 	} {
@@ -472,6 +473,24 @@ func (r *backupHarness) noKeys() {
 	r.ctl(exitOK, "", "restore", "--replace", "--save", "undo-to-nothing", "good")
 	r.ctl(exitOK, "", "restore", "--replace", "--save", "none", "undo-to-nothing")
 	r.ctl(exitOK, "", "restore", "good")
+}
+
+func (r *backupHarness) survivalGoal() {
+	regions := []proctest.Region{{Name: "a", Nodes: 2}, {Name: "b", Nodes: 2}}
+	old := *r
+	c := startCluster(r.T, proctest.Options{
+		Regions:  regions,
+		Password: backupPassword,
+		Flags:    []string{"--resp-password", backupPassword, "--survival-goal", "region"},
+	})
+	old.addr = c.Nodes()[0].RESP
+	old.ctl(exitOK, "", "restore", "--replace", "--save", "none", "good")
+	old.ctl(exitOK, "", "backup", "regional")
+
+	r.do("FLUSHALL")
+	r.ctl(exitPartial, `survival goal node: run "phononctl survive region"`, "restore", "regional")
+	r.do("FLUSHALL")
+	r.ctl(exitOK, "", "restore", "--keys-only", "regional")
 }
 
 func (r *backupHarness) verdict() {

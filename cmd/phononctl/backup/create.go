@@ -162,6 +162,7 @@ func (j *Job) Create(ctx context.Context, w io.Writer) (s Summary, err error) {
 		TimeMs:    began.UnixMilli(),
 		Undo:      j.saving,
 	}
+	s.metadata.Goal = status.Goal
 
 	begin := []any{"PHONON.BACKUP", "BEGIN"} // opens the snapshots of all groups
 	if j.closedBy != "" {
@@ -216,6 +217,7 @@ func (j *Job) create(ctx context.Context, w io.Writer, s *Summary, reply map[str
 	if err != nil {
 		return err
 	}
+	m.Goal = s.metadata.Goal
 	s.setMetadata(m)
 
 	defer j.keepAlive(ctx, waiting...)()

@@ -20,6 +20,8 @@ type metadata struct {
 	ConfiguredPasswords []string          `json:"configured_passwords,omitempty"`
 	Settings            map[string]string `json:"settings,omitempty"`
 	Rules               []admin.Place     `json:"rules,omitempty"` // has the default placement only if that is spread
+	// Goal is the survival goal. It is compared, but never restored, because it must fit the new cluster's nodes.
+	Goal string `json:"goal,omitempty"`
 }
 
 // Targets of a rule other than a region.
@@ -48,7 +50,7 @@ type Applied struct {
 
 // Skipped is a part of a backup that was not restored.
 type Skipped struct {
-	Kind   string `json:"kind"` // user, password, setting or rule
+	Kind   string `json:"kind"` // user, password, setting, rule or goal
 	Name   string `json:"name"`
 	Reason string `json:"reason"`
 }
@@ -99,6 +101,23 @@ func (j *Job) metadataToRestore(ctx context.Context, s Summary, a *Applied) (met
 	}
 
 	return metadata{}, j.skipDiffering(ctx, s.metadata, a)
+}
+
+// compareGoal records in a if the backup's cluster survived the loss of a region, and this other one may not.
+func (j *Job) compareGoal(ctx context.Context, s Summary, a *Applied) error {
+	const region = "region"
+	if j.KeysOnly || s.metadata.Goal != region {
+		return nil
+	}
+	switch status, err := j.Client.Status(ctx); {
+	case denied(err):
+		a.skip("goal", region, err.Error())
+	case err != nil:
+		return err
+	case status.Goal != region && status.ClusterID != s.ClusterID:
+		a.skip("goal", region, "this cluster has the survival goal "+status.Goal+`: run "phononctl survive region"`)
+	}
+	return nil
 }
 
 // skipDiffering records in a the parts of m that the cluster does not have as they are, or that cannot be compared.

@@ -101,6 +101,9 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 		return r, false, err
 	}
 	m, err := j.metadataToRestore(ctx, r.Summary, &r.Applied)
+	if err == nil {
+		err = j.compareGoal(ctx, r.Summary, &r.Applied)
+	}
 	if err != nil {
 		return r, false, err
 	}
