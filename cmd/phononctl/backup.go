@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strconv"
 	"syscall"
 
@@ -206,6 +207,11 @@ func (a *app) nightlyBackup(ctx context.Context, settingsFile, dir string, parti
 	}
 	if dir == "-" {
 		return usageError{errors.New("--nightly writes to a directory, not to standard output")}
+	}
+	if settings.Enabled {
+		if err := a.checkNodeIsMember(ctx, filepath.Dir(settingsFile)); err != nil {
+			return err
+		}
 	}
 	settings.Partial = settings.Partial || partial
 	j := nightly.Job{
