@@ -77,9 +77,10 @@ func newLockFlags(fs *pflag.FlagSet) *lockFlags {
 	fs.IntVar(&f.limit, "limit", 0, "use a semaphore, and run only while it has fewer than `NUMBER` other holders")
 	fs.BoolVar(&f.try, "try", false, "do not wait for the lock")
 	timeVar(fs, &f.ttl, "ttl", 15*time.Second,
-		"session TTL, from 1s to 24h: the lock is released this long after this machine dies")
+		"session TTL, from 1s to 24h: the lock is lost this long after this machine dies")
 	timeVar(fs, &f.wait, "wait", 0, "maximum time to wait for the lock (default: no limit)")
-	timeVar(fs, &f.delay, "delay", 0, "lock delay: how long the lock stays unavailable after its holder loses it")
+	timeVar(fs, &f.delay, "delay", 0,
+		"lock delay: how long the lock stays unavailable after its holder loses it (default: --kill-after + 1s)")
 	timeVar(fs, &f.killAfter, "kill-after", 5*time.Second,
 		"time from SIGTERM to SIGKILL if the lock is lost or cannot be renewed; --ttl is at least twice this")
 	timeVar(fs, &f.holdAtLeast, "hold-at-least", 0,
@@ -130,8 +131,17 @@ func (f *lockFlags) check(words, child []string, dashes bool) error {
 			return fmt.Errorf("--%s %v: must not be negative", name, d)
 		}
 	}
-	return f.checkTimes()
+	if err := f.checkTimes(); err != nil {
+		return err
+	}
+	if !f.given("delay") { // after a forced release, the command may run for another --kill-after
+		f.delay = f.killAfter + noticeTime
+	}
+	return nil
 }
+
+// noticeTime is how long the supervisor may take to learn of a forced release, and to kill the command.
+const noticeTime = time.Second
 
 // checkTimes ensures that --ttl is at least twice --kill-after: the command gets SIGTERM after half the TTL
 // without a keep-alive, and must be dead before the lock can expire. If only one flag is given, the other is

@@ -63,7 +63,7 @@ func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	w := newTCPProxy(t, r.addr)
 	log := filepath.Join(r.dir, "log")
 	first := exec.Command(r.program, "--addr", w.Addr().String(),
-		"lock", "job", "--ttl", "9s", "--kill-after", "6s", "--", "sh", "-c",
+		"lock", "job", "--ttl", "9s", "--kill-after", "6s", "--delay", "0s", "--", "sh", "-c",
 		`trap 'echo told >> `+log+`; sleep 1; echo clean >> `+log+`; exit' TERM; `+
 			`echo first >> `+log+`; while :; do sleep 0.05; done`)
 	mustSucceed(t, first.Start())
@@ -79,6 +79,27 @@ func TestCommandUnderLockExitsOnPartitionBeforeNextHolderStarts(t *testing.T) {
 	}
 	if got := r.readWords("log"); got != "first told clean next" {
 		t.Errorf("log = %q, want \"first told clean next\"", got)
+	}
+}
+
+func TestNextCommandDoesNotOverlapWithOneWhoseLockWasForced(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	log := filepath.Join(r.dir, "log")
+	first := r.start("lock", "job", "--ttl", "1m", "--kill-after", "2s", "--", "sh", "-c",
+		`trap 'sleep 0.5; echo clean >> `+log+`; exit' TERM; echo first >> `+log+`; while :; do sleep 0.05; done`)
+	r.until("the first holder", func() bool { return r.readWords("log") == "first" })
+	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+log)
+	r.until("the next to wait", func() bool { return len(r.info("job").Queue) == 1 })
+	r.force("job")
+	if a, b := code(first), code(next); a != supervisor.ExitLost || b != 0 {
+		t.Errorf("exit codes %d and %d", a, b)
+	}
+	if got := r.readWords("log"); got != "first clean next" {
+		t.Errorf("log = %q, want \"first clean next\"", got)
+	}
+	if got := code(r.start("lock", "job", "--try", "--", "true")); got != 0 {
+		t.Errorf("after an ordinary release: exit code %d", got)
 	}
 }
 

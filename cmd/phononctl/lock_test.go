@@ -189,7 +189,7 @@ func TestLockRunsCommandUnderMutualExclusion(t *testing.T) {
 			t.Errorf("%s on a held lock: exit code %d", args, got)
 		}
 	}
-	next := r.start("lock", "job", "--", "sh", "-c", "echo next >> "+began+"; exec sleep 60")
+	next := r.start("lock", "job", "--delay", "0s", "--", "sh", "-c", "echo next >> "+began+"; exec sleep 60")
 	r.until("the second to wait", func() bool {
 		l, err := c.Admin().Lock(ctx, "job")
 		return err == nil && len(l.Queue) == 1
