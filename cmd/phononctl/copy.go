@@ -150,6 +150,9 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	switch err := reportError(r, o); {
 	case err != nil || m.partial:
 		return err
+	case verb == "import" && foundNoKeys(r, o):
+		return partly("no key was imported, because the source has none, or none that --db and --match select: "+
+			"check its address, and that it has loaded its data%s", accept)
 	case len(r.Gaps) > 0:
 		return partly("the %s is incomplete: see above%s", verb, accept)
 	case m.replace && r.Extra.Keys > 0:
@@ -158,6 +161,11 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 			plural(r.Extra.Keys, "key"), verb, accept)
 	}
 	return nil
+}
+
+// foundNoKeys reports whether a copy has found nothing to select. Excluding every key is a way to copy only functions.
+func foundNoKeys(r transfer.Report, o transfer.Options) bool {
+	return r.Keys == r.Excluded && (r.Keys == 0 || o.Match != "")
 }
 
 // copyError adds advice to the error that has ended a copy.

@@ -37,7 +37,7 @@ func (a *app) importKeys() *cobra.Command {
 	c.Flags().BoolVar(&m.force, "force", false, "import even if the nodes appear to lack memory or disk space")
 	c.Flags().BoolVar(&m.partial, "allow-partial", false,
 		"accept a source that has only part of the data, such as one shard of a Redis Cluster, a replica that is "+
-			"not synchronized, or with --replace a source that lacks some of the cluster's keys")
+			"not synchronized, a source without keys, or with --replace one that lacks some of the cluster's keys")
 	cancel := c.Flags().Bool("cancel", false, "abandon the interrupted imports listed by status; keys already copied stay")
 	c.RunE = a.untimed(func(ctx context.Context, _ []string) error {
 		switch {

@@ -301,11 +301,13 @@ func (s scenario) fileGaps() {
 
 func (s scenario) selection() {
 	s.write("dump.rdb", rdbOf(""))
-	s.expect(nil, "import --from dump.rdb --match b*", 0, "select no key", "")
-	s.expect(nil, "import --from dump.rdb --db 1", 0, "select no key", "")
+	s.expect(nil, "import --from dump.rdb --match b*", 4, "select no key", "")
+	s.expect(nil, "import --from dump.rdb --db 1", 4, "select no key", "")
 	s.expect(nil, "import --from dump.rdb --db 1 --allow-partial", 0, "0 keys", "")
 	s.expect(nil, "import --from dump.rdb --exclude *", 0, "excluded", "")
-	s.expect(nil, "import --from redis://"+proctest.RunRedis(s)+"/0", 0, "The source has no keys", "")
+	empty := "import --from redis://" + proctest.RunRedis(s)
+	s.expect(nil, empty, 4, "no key was imported", "")
+	s.expect(nil, empty+"/0 --allow-partial", 0, "The source has no keys", "")
 }
 
 // memberTTLs uses a fake with the SPTTL of Redis 8.12. It is in cluster mode, which is read without transactions.

@@ -379,7 +379,7 @@ func TestImportSurvivesNodeLossButNotRedisRestart(t *testing.T) {
 	if text, err := os.ReadFile(files[0]); err != nil || strings.Contains(string(text), "secret") {
 		t.Errorf("state file is unreadable or contains the password: %s, %v", text, err)
 	}
-	_, code, stderr = report(t, dir, addrs, "import", "--from", url)
+	_, code, stderr = report(t, dir, addrs, "import", "--from", url, "--allow-partial") // it has restarted empty
 	if code != 0 || !strings.Contains(stderr, "the source is another server, or was restarted since") {
 		t.Errorf("exit code %d\n%s", code, stderr)
 	}
