@@ -217,6 +217,10 @@ func (c *Copier) runFromServer(ctx context.Context) error {
 	if err := c.run(ctx); err != nil {
 		return err
 	}
+	// The source may have issued further tokens during the copy.
+	if err := c.retry(ctx, func() error { return c.raiseTokens(ctx) }); err != nil {
+		return err
+	}
 	if err := from.checkNotMoved(ctx); err != nil {
 		return err
 	}
