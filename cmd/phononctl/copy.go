@@ -139,6 +139,11 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	if verb == "import" {
 		record.finish(ctx, err)
 	}
+	// The Redis of an export has answered again by now. In a cluster, another node may have taken the retry.
+	delayed := verb == "import" && len(r.Unanswered) > 0
+	if delayed {
+		a.notify("phononctl: a node has not answered a write, and may still apply it: %s", strings.Join(r.Unanswered, "; "))
+	}
 	if err != nil {
 		return copyError(err, o, r)
 	}
@@ -148,6 +153,12 @@ func (a *app) copyKeys(ctx context.Context, verb string, m *copyFlags) error {
 	}
 	accept := map[string]string{"import": "; --allow-partial accepts that"}[verb]
 	switch err := reportError(r, o); {
+	case delayed:
+		if err != nil {
+			a.notify("phononctl: %v", err)
+		}
+		return partly("a delayed write could overwrite a later one: before you start the programs, stop that node, " +
+			"or wait until \"phononctl status\" shows that it is up")
 	case err != nil || m.partial:
 		return err
 	case verb == "import" && foundNoKeys(r, o):

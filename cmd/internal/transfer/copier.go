@@ -127,6 +127,7 @@ type Copier struct {
 	state      state
 	total      int64          // the number of keys in dbs when the run began
 	parts      []atomic.Int64 // per worker, the keys done in its current page
+	unanswered []string       // see [Report.Unanswered]
 	quietUntil time.Time      // reportRetry logs nothing before this time
 
 	began  time.Time
@@ -187,15 +188,16 @@ func (c *Copier) Run(ctx context.Context) (r Report, err error) {
 		c.o.Log("warning: the filters select no key of the source")
 	}
 	return Report{
-		From:      c.o.From.Name,
-		To:        c.o.To.Name,
-		DryRun:    c.o.DryRun,
-		Total:     c.total,
-		Libraries: c.libraries,
-		Gaps:      c.gaps,
-		Extra:     c.extra,
-		Tally:     t,
-		TookMs:    c.took(),
+		From:       c.o.From.Name,
+		To:         c.o.To.Name,
+		DryRun:     c.o.DryRun,
+		Total:      c.total,
+		Libraries:  c.libraries,
+		Gaps:       c.gaps,
+		Extra:      c.extra,
+		Unanswered: c.unanswered,
+		Tally:      t,
+		TookMs:     c.took(),
 	}, err
 }
 

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"phonond/client"
 	"phonond/redisproto/errprefix"
 	"phonond/redisproto/externalredis"
 )
@@ -166,6 +170,7 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		p.Process(ctx, sent[i])
 	}
 	if err := send(ctx, p); err != nil {
+		c.noteUnanswered(ctx, err)
 		return err
 	}
 
@@ -207,6 +212,27 @@ func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) 
 		}
 	}
 	return c.resolveExisting(ctx, db, busy, t)
+}
+
+// noteUnanswered records the error of a write if a node of the target has fallen silent. A node that is paused or cut
+// off may apply the write after the copy has ended. One that has closed the connection will not.
+func (c *Copier) noteUnanswered(ctx context.Context, err error) {
+	closed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	unknown := errors.Is(client.Classify(err), client.ErrUnknownOutcome) && !errors.Is(err, ErrRestarted)
+	if !unknown || closed || externalredis.IsReply(err) || ctx.Err() != nil {
+		return
+	}
+
+	text := err.Error()
+	if op, ok := errors.AsType[*net.OpError](err); ok { // omit the local port, which differs for each worker
+		text = fmt.Sprintf("%v: %v", op.Addr, op.Err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !slices.Contains(c.unanswered, text) {
+		c.unanswered = append(c.unanswered, text)
+	}
 }
 
 // absoluteSince is the first version of Redis that has RESTORE ... ABSTTL.

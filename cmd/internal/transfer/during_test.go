@@ -1,10 +1,14 @@
 package transfer_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -66,5 +70,43 @@ func TestImportRaisesTokensAboveThoseIssuedDuringTheCopy(t *testing.T) {
 	})
 	if got := pipe(t, dial(t, target), [][]string{{"lock.acquire", "l", "me", "1000"}})[0].Elems[0].Int; got <= late {
 		t.Errorf("next token = %d, want more than %d", got, int64(late))
+	}
+}
+
+// withholder passes on all requests but the first RESTORE.
+type withholder struct {
+	io.Writer
+	done *atomic.Bool
+}
+
+func (w withholder) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("\r\nrestore\r\n")) && w.done.CompareAndSwap(false, true) {
+		return len(p), nil
+	}
+	return w.Writer.Write(p)
+}
+
+func TestImportNamesANodeThatHasNotAnsweredAWrite(t *testing.T) {
+	source := proctest.RunRedis(t)
+	pipe(t, dial(t, source), [][]string{{"set", "k", "v"}})
+	target := startCluster(t, proctest.Region{Name: "a", Nodes: 1}).Nodes()[0].RESP
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer ln.Close()
+	var withheld atomic.Bool
+	go func() {
+		for near, err := ln.Accept(); err == nil; near, err = ln.Accept() {
+			if far, err := net.Dial("tcp", target); err == nil {
+				go func() { io.Copy(near, far); near.Close() }()
+				go func() { io.Copy(withholder{far, &withheld}, near); far.Close() }()
+			}
+		}
+	}()
+
+	node := ln.Addr().String()
+	r, code, stderr := report(t, t.TempDir(), node,
+		"import", "--from", "redis://"+source, "--replace", "--allow-partial", "--timeout", "3s")
+	if code != 4 || r.Copied != 1 || !strings.Contains(stderr, "may still apply it: "+node) {
+		t.Errorf("exit code %d, %+v\n%s", code, r, stderr)
 	}
 }

@@ -171,6 +171,7 @@ func (c *Copier) publish(ctx context.Context, db int, it item, temp string) erro
 		renamed = p.RenameNX(ctx, temp, it.key)
 	}
 	err = transact(ctx, p)
+	c.noteUnanswered(ctx, err)
 	switch {
 	case redis.HasErrorPrefix(err, "no such key"):
 		return errChanged // the temporary key has expired

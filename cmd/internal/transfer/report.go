@@ -14,6 +14,8 @@ type Report struct {
 	Libraries []Library `json:"libraries,omitempty"` // function libraries in the source
 	// Gaps describes missing data that cannot be counted in keys, such as the other shards of a Redis Cluster.
 	Gaps []string `json:"gaps,omitempty"`
+	// Unanswered has an error for each node of the target that fell silent during a write, and may still apply it.
+	Unanswered []string `json:"unanswered,omitempty"`
 	// Extra is set by the comparison.
 	Extra Extra `json:"extra,omitzero"`
 	Tally
