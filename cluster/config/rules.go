@@ -122,6 +122,17 @@ func (v rulesValue) check() error {
 	return nil
 }
 
+// CheckNew returns an error if a rule has a prefix that [TrapIn] objects to. It is for the rules of a new cluster: an
+// existing one may have such a rule, and its nodes must still start.
+func (rs Rules) CheckNew() error {
+	for _, r := range rs {
+		if trap := TrapIn(r.Prefix); trap != "" {
+			return errors.New("placement_rules: " + trap)
+		}
+	}
+	return nil
+}
+
 // TrapIn returns a warning if prefix looks right but matches almost no keys, and "" otherwise.
 func TrapIn(prefix string) string {
 	if _, tag, braces := strings.Cut(prefix, "{"); braces {

@@ -129,6 +129,9 @@ func (o *initOptions) run(report, stderr io.Writer) (err error) {
 		return cmdline.UsageError{Err: err}
 	}
 	if len(known) == 0 {
+		if err := p.layout().PlacementRules.CheckNew(); err != nil {
+			return err
+		}
 		p.chooseGoal()
 	}
 

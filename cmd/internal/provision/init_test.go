@@ -343,3 +343,16 @@ func TestInitChoosesTheGoalAndSaysWhatTheLossOfARegionCosts(t *testing.T) {
 		t.Errorf("a later run has changed the goal to %s, although the cluster may be running", goal)
 	}
 }
+
+func TestInitRefusesAPatternAsARuleOnlyForANewCluster(t *testing.T) {
+	dir := t.TempDir()
+	const rule = " --set placement_rules=eu:*=west"
+	if code, out := runInit(dir, fourNodes+rule); code == 0 || !strings.Contains(out, `write "eu:"`) {
+		t.Errorf("a new cluster: exit code %d\n%s", code, out)
+	}
+	for _, args := range []string{fourNodes, rule} {
+		if code, out := runInit(dir, args); code != 0 {
+			t.Errorf("%s: exit code %d\n%s", args, code, out)
+		}
+	}
+}

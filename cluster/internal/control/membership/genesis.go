@@ -32,6 +32,9 @@ type Genesis struct {
 func Bootstrap(
 	conf *config.Config, nodes []system.Node, users map[string]string,
 ) (g *Genesis, warnings []string, err error) {
+	if err := conf.PlacementRules.CheckNew(); err != nil {
+		return nil, nil, fmt.Errorf("bootstrap cluster: %w", err)
+	}
 	regions := conf.Homes()
 	candidates := metadata.PlacementNodes(nodes, conf.WitnessRegions, conf.Mirror.Has)
 	plan, err := placement.Plan(candidates, regions, placement.Goal(conf.SurvivalGoal))

@@ -55,6 +55,14 @@ func TestBootstrapCreatesValidMetadata(t *testing.T) {
 	}
 }
 
+func TestBootstrapRefusesAPatternAsARule(t *testing.T) {
+	n := newMembership(t, three[0])
+	n.Config.PlacementRules = config.Rules{{Prefix: "eu:*", Region: "west"}}
+	if _, _, err := Bootstrap(n.Config, three, nil); err == nil || !strings.Contains(err.Error(), `write "eu:"`) {
+		t.Errorf("Bootstrap = %v, want an error with the right prefix", err)
+	}
+}
+
 // A region whose mirror is configured at bootstrap gets a second replica. A mirror that is configured later
 // causes a warning until it has one.
 func TestRegionWithRedisMirrorGetsTwoReplicasAtBootstrap(t *testing.T) {
