@@ -69,6 +69,9 @@ type users struct {
 	trusted      *acl.User // [command.TrustedUser]; it is in no userSet, so nobody can log in as it or change it
 	denials      denials
 	confirmed    atomic.Bool // see [Server.ConfirmUsers]
+	// revoking has the names of the users from whom an ACL SETUSER on this node has taken something, until all nodes
+	// have confirmed that. A repetition of the command changes nothing, but must not succeed any earlier.
+	revoking sync.Map
 
 	mu      sync.Mutex // orders logins and changes, so that no account keeps stale permissions
 	current atomic.Pointer[userSet]

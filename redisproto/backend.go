@@ -49,7 +49,8 @@ type Backend interface {
 	Undo(call command.Call, reply resp.Value)
 	// ChangeUsers applies change to the ACL rules, keyed by user name; every node then calls [Server.SetUsers].
 	// change may be called more than once. If it fails, nothing is changed and its error is returned.
-	ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error
+	// If it asks for confirmation, unconfirmed lists the nodes that may be running with the old users.
+	ChangeUsers(ctx context.Context, change UsersChange) (unconfirmed []string, err error)
 	// Track makes the backend report every key change to [Server.Invalidate] for as long as [Server.Tracking]
 	// is nonzero, or returns an error reply.
 	Track(ctx context.Context) (errReply resp.Value)
@@ -100,3 +101,6 @@ type Message struct {
 	Cause *command.Call
 	from  *Client // the publisher; set only on its own node
 }
+
+// UsersChange edits the ACL rules, keyed by user name. confirm is true if no running node may keep the old ones.
+type UsersChange func(rules map[string]string) (confirm bool, err error)

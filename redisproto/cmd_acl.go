@@ -77,36 +77,63 @@ func aclSetUser(c *Client, args [][]byte) resp.Value {
 	}) {
 		return resp.Err("ERR cannot set nopass on the default user while resp.password is configured: remove resp.password first")
 	}
-	return c.srv.changeUsers(c.ctx, func(users map[string]string) error {
-		u := c.srv.users.catalog.New(name)
-		if old, ok := users[name]; ok || name == defaultUser {
-			if !ok {
-				old = acl.Default
-			}
-			u = c.srv.users.parse(name, old)
-		}
+	us := &c.srv.users
+	revokes := false
+	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) (confirm bool, err error) {
+		before, u := us.stored(users, name), us.stored(users, name)
 		for _, rule := range rules {
 			if err := u.Apply(rule); err != nil {
-				return err
+				return false, err
 			}
 		}
 		users[name] = u.String()
-		return nil
+
+		_, pending := us.revoking.Load(name)
+		repeated := before.Includes(u) && (pending || us.onlyRevoke(rules))
+		before.NoPassword = before.NoPassword && !us.hasConfiguredPassword(name) // resp.password overrides nopass
+		revokes = !u.Includes(before) || repeated
+		return revokes, nil
 	})
+	switch {
+	case revokes && reply.HasPrefix("TIMEOUT"):
+		us.revoking.Store(name, nil)
+	case revokes && !reply.IsError():
+		us.revoking.Delete(name)
+	}
+	return reply
+}
+
+// stored returns a copy of a user in the cluster's rules, or a new user.
+func (us *users) stored(rules map[string]string, name string) *acl.User {
+	switch text, ok := rules[name]; {
+	case ok:
+		return us.parse(name, text)
+	case name == defaultUser:
+		return us.parse(name, acl.Default)
+	}
+	return us.catalog.New(name)
+}
+
+// onlyRevoke reports whether there are rules, and they grant nothing.
+func (us *users) onlyRevoke(rules []string) bool {
+	u := us.catalog.New("")
+	for _, rule := range rules {
+		_ = u.Apply(rule) // u lacks a password that the rule removes
+	}
+	return len(rules) > 0 && us.catalog.New("").Includes(u)
 }
 
 // changeUsers applies change to the cluster's ACL rules. It rejects a change that would leave no user able to
-// run ACL SETUSER.
-func (s *Server) changeUsers(ctx context.Context, change func(users map[string]string) error) resp.Value {
-	err := s.backend.ChangeUsers(ctx, func(users map[string]string) error {
+// run ACL SETUSER. A revocation fails unless every node confirms it, because the caller takes a reply to mean that the
+// access has ended.
+func (s *Server) changeUsers(ctx context.Context, change UsersChange) resp.Value {
+	unconfirmed, err := s.backend.ChangeUsers(ctx, func(users map[string]string) (confirm bool, err error) {
 		before := maps.Clone(users)
-		if err := change(users); err != nil {
-			return err
+		confirm, err = change(users)
+		if err == nil && s.hasAdmin(before) && !s.hasAdmin(users) {
+			err = errNoAdmin
 		}
-		if s.hasAdmin(before) && !s.hasAdmin(users) {
-			return errNoAdmin
-		}
-		return nil
+		return confirm, err
 	})
 	var rule *acl.Error
 	switch {
@@ -116,6 +143,10 @@ func (s *Server) changeUsers(ctx context.Context, change func(users map[string]s
 		return resp.Err("ERR Error in ACL SETUSER modifier " + resp.OneLine(rule.Error()))
 	case err != nil:
 		return resp.Failure(err)
+	case len(unconfirmed) > 0:
+		return resp.Err("TIMEOUT the users are changed, but node " + strings.Join(unconfirmed, ", ") +
+			" has not confirmed it, and may accept the old passwords and permissions until it is back; " +
+			"make sure that it is stopped, or retry when it is back")
 	}
 	return resp.OK
 }
@@ -173,7 +204,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 		self = self || string(name) == c.User()
 	}
 	c.account.deletingSelf.Store(self)
-	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) error {
+	reply := c.srv.changeUsers(c.ctx, func(users map[string]string) (confirm bool, _ error) {
 		// The backend may call this function more than once.
 		deleted = 0
 		for _, name := range args[2:] {
@@ -182,7 +213,7 @@ func aclDelUser(c *Client, args [][]byte) resp.Value {
 				deleted++
 			}
 		}
-		return nil
+		return true, nil // even if nothing is deleted, because this may repeat an unconfirmed command
 	})
 	if reply.IsError() {
 		c.account.deletingSelf.Store(false)

@@ -13,21 +13,21 @@ import (
 
 func slot(db int, key []byte) string { return fmt.Sprint(db, " ", string(key)) }
 
-func (m *memBackend) ChangeUsers(_ context.Context, change func(map[string]string) error) error {
+func (m *memBackend) ChangeUsers(_ context.Context, change UsersChange) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	rules := maps.Clone(m.users)
 	if rules == nil {
 		rules = map[string]string{}
 	}
-	if err := change(rules); err != nil {
-		return err
+	if _, err := change(rules); err != nil {
+		return nil, err
 	}
 	m.users = rules
 	for _, s := range m.servers {
 		s.SetUsers(rules)
 	}
-	return nil
+	return nil, nil
 }
 
 func (m *memBackend) Loading() (resp.Value, bool) { return resp.Value{}, false }

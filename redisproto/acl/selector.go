@@ -237,6 +237,23 @@ func (s *selector) maySubscribe(name string, pattern bool) bool {
 	return s.hasChannels(every) || s.channels.Match(name)
 }
 
+// includes reports whether s has all commands, key patterns and channel patterns of o.
+func (s *selector) includes(o selector) bool {
+	for i, commands := range o.allowed {
+		if commands&^s.allowed[i] != 0 {
+			return false
+		}
+	}
+	for _, old := range o.keys {
+		if !slices.ContainsFunc(s.keys, func(k keyPattern) bool {
+			return k.access&old.access == old.access && (k.pattern == every || k.pattern == old.pattern)
+		}) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(o.channels, func(p *glob.Pattern) bool { return !s.maySubscribe(p.String(), true) })
+}
+
 // hasChannels reports whether the selector has exactly this pattern of channels.
 func (s *selector) hasChannels(pattern string) bool {
 	return slices.ContainsFunc(s.channels, func(p *glob.Pattern) bool { return p.String() == pattern })

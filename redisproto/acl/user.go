@@ -198,6 +198,21 @@ func (u *User) Accepts(password string) bool {
 	return u.On && (u.NoPassword || accepted == 1)
 }
 
+// Includes reports whether u accepts every login and call that o does. It compares patterns as text, so it may report
+// false although u's patterns cover those of o.
+func (u *User) Includes(o *User) bool {
+	lacksPassword := slices.ContainsFunc(o.Passwords, func(sum string) bool { return !slices.Contains(u.Passwords, sum) })
+	if o.On && !u.On || !u.NoPassword && (o.NoPassword || lacksPassword) {
+		return false
+	}
+	for _, old := range o.selectors {
+		if !slices.ContainsFunc(u.selectors, func(s selector) bool { return s.includes(old) }) {
+			return false
+		}
+	}
+	return true
+}
+
 // Unlimited reports whether the user may do everything.
 func (u *User) Unlimited() bool { return u.unlimited }
 

@@ -293,18 +293,24 @@ func (b *backend) rejectsOOM(c command.Call) bool {
 
 // ChangeUsers updates the ACL users in the cluster metadata, and waits until all reachable nodes have applied
 // them.
-func (b *backend) ChangeUsers(ctx context.Context, change func(rules map[string]string) error) error {
+func (b *backend) ChangeUsers(ctx context.Context, change redisproto.UsersChange) (unconfirmed []string, err error) {
 	if !b.groups.Running() {
-		return metadata.ErrStarting
+		return nil, metadata.ErrStarting
 	}
-	s, err := b.state.Change(ctx, func(s *system.State) error {
+	confirm := false
+	s, err := b.state.Change(ctx, func(s *system.State) (err error) {
 		if s.Users == nil {
 			s.Users = map[string]string{}
 		}
-		return change(s.Users)
+		confirm, err = change(s.Users)
+		return err
 	})
-	if err == nil {
-		b.state.AwaitResponsive(ctx, s.Epoch)
+	switch {
+	case err != nil:
+		return nil, err
+	case confirm:
+		return b.state.AwaitRunning(ctx, s.Epoch), nil
 	}
-	return err
+	b.state.AwaitResponsive(ctx, s.Epoch)
+	return nil, nil
 }

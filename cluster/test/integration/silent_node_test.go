@@ -104,7 +104,7 @@ func TestCommandsDoNotWaitForNodesThatTheyDoNotNeed(t *testing.T) {
 		"PUBSUB NUMSUB a", "PUBSUB SHARDNUMSUB a", "PUBSUB CHANNELS", "PUBSUB NUMPAT", "PUBLISH a b", "SPUBLISH a b",
 		"CLIENT LIST", "CLIENT LIST TYPE pubsub", "CLIENT LIST ID 1", "CLIENT KILL ID 1", "CLIENT UNBLOCK 1",
 		"CLIENT KILL TYPE pubsub", "CLIENT TRACKING ON", "CLIENT TRACKING OFF", "INFO everything",
-		"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER INFO", "ACL SETUSER job on", "ACL DELUSER job", "ACL LIST",
+		"CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER INFO", "ACL SETUSER job on", "ACL LIST",
 		"CONFIG SET notify-keyspace-events KEA", "CONFIG GET *", "FUNCTION FLUSH", "FUNCTION LIST", "FUNCTION STATS",
 		"SCRIPT LOAD return(1)", "SCRIPT EXISTS a", "SCRIPT FLUSH", "SCRIPT KILL", "EVAL return(1) 0",
 		"SET k v", "WATCH k", "UNWATCH", "KEYS *", "SCAN 0", "SWAPDB 0 1", "MEMORY STATS", "WAIT 1 0", "BLPOP l 0.01",
@@ -193,6 +193,41 @@ func TestKillingAUserReachesAllNodesOrFails(t *testing.T) {
 		c.Net.HealAll()
 		c.Crash("west-2")
 		c.Wait("the node to refuse connections", func() bool { return !admin.Do("CLIENT", "KILL", "USER", "job").IsError() })
+	}, twoByTwo...)
+}
+
+func TestRevocationReachesAllRunningNodesOrFails(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin, other := c.Client("east-1"), c.Client("east-2")
+		defer admin.Close()
+		defer other.Close()
+		c.WaitLevel(admin)
+		const provision = "ACL SETUSER app reset on >pw ~app:* +@all -@admin"
+		admin.MustRun(provision, "ACL SETUSER job on >pw ~* +@all", "ACL SETUSER job -del", "ACL SETUSER gone on")
+
+		c.PartitionFromPeers("west-2")
+		wantTimeout := func(client *Client, line string) {
+			t.Helper()
+			if v := client.Do(strings.Fields(line)...); !v.HasPrefix("TIMEOUT") || !strings.Contains(v.Str, "node west-2 has") {
+				t.Errorf("%s while a node is silent = %s, want TIMEOUT with its name", line, flatten(v))
+			}
+		}
+		revocations := []string{"ACL SETUSER job resetpass >new", "ACL SETUSER job -set", "ACL DELUSER gone"}
+		for _, line := range revocations {
+			wantTimeout(admin, line)
+			wantTimeout(admin, line)
+		}
+		for _, line := range revocations[1:] {
+			wantTimeout(other, line)
+		}
+		admin.MustRun(provision, "ACL SETUSER app >second ~more:*", "ACL SETUSER new on >pw +@all -@admin")
+		other.MustRun("AUTH job new")
+
+		c.Net.HealAll()
+		c.Wait("the node to confirm", func() bool { return !admin.Do(strings.Fields(revocations[0])...).IsError() })
+		c.Crash("west-2")
+		admin.MustRun("ACL DELUSER job")
 	}, twoByTwo...)
 }
 

@@ -93,6 +93,9 @@ func (j *Job) restoreUsers(ctx context.Context, m metadata, a *Applied) error {
 		switch {
 		case denied(err) || errprefix.InvalidUser.Matches(err):
 			a.skip("user", name, err.Error())
+		case errprefix.UsersUnconfirmed.Matches(err): // failing would shut clients out until that node is back
+			a.Users++
+			a.skip("confirmation", name, err.Error())
 		case err != nil:
 			return fmt.Errorf("user %s: %w", name, err)
 		default:

@@ -15,10 +15,6 @@ import (
 // node that only pauses must keep them; but other programs wait for an answer from each subscriber.
 const omitAfter = 30 * time.Second
 
-// stoppedTimeout is how long a query that needs all nodes waits to learn whether one that refuses connections has
-// stopped. It covers a round of probes that was under way at the crash, and the next.
-const stoppedTimeout = 8 * time.Second
-
 // Query runs a query about clients, such as PUBSUB CHANNELS, on all nodes, and returns the replies, the local one
 // first. silent lists the nodes that may be running, but have not answered. Their tables answer for them if they can.
 func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Value, silent []string, errReply resp.Value) {
@@ -28,7 +24,7 @@ func (b *Broker) Query(ctx context.Context, query [][]byte) (answers []resp.Valu
 	answers = []resp.Value{b.cfg.Server.Get().HandleQuery(query)}
 	timeout := replyTimeout
 	if redisproto.NeedsAllNodes(query) {
-		timeout = stoppedTimeout
+		timeout = rpc.StoppedTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

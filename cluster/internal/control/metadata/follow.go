@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -84,6 +85,24 @@ func (s *State) AwaitResponsive(ctx context.Context, epoch uint64) {
 	s.awaiting.Lock()
 	defer s.awaiting.Unlock()
 	s.propagate(ctx, epoch, s.Peers.Silent)
+}
+
+// AwaitRunning is like [State.AwaitResponsive], but returns the nodes that have not confirmed, and may be running. One
+// that counts as stopped gets the metadata before it serves again.
+func (s *State) AwaitRunning(ctx context.Context, epoch uint64) (missing []string) {
+	s.awaiting.Lock()
+	defer s.awaiting.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, rpc.StoppedTimeout)
+	defer cancel()
+	missing = tasks.Map(s.Load().NodeIDs(), func(node string) string {
+		_, err := s.Peers.Ask(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10), FollowTimeout)
+		if err == nil || errors.Is(err, rpc.ErrStopped) {
+			return ""
+		}
+		return node
+	})
+	slices.Sort(missing)
+	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
 }
 
 // Propagate is like [State.AwaitAll], but does not queue behind other calls.

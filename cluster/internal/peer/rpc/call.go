@@ -81,7 +81,11 @@ func (p *Peers) Call(ctx context.Context, node, method string, in []byte) ([]byt
 // ErrStopped is returned by [Peers.Ask] for a node that is not running.
 var ErrStopped = errors.New("node is not running")
 
-// Ask is like [Peers.Call], for a question about a node's own clients. It retries until it is clear that the node is not
+// StoppedTimeout is how long a caller that needs all nodes lets [Peers.Ask] find out whether one that refuses
+// connections has stopped. It covers a round of probes that was under way at the crash, and the next.
+const StoppedTimeout = 8 * time.Second
+
+// Ask is like [Peers.Call], for a call about a node's own clients. It retries until it is clear that the node is not
 // running: its machine refuses connections, and no other path leads to it or from it. A refusal alone may come from a
 // firewall between the two nodes. The probes that tell the difference can take seconds, so only ctx limits that wait.
 //
