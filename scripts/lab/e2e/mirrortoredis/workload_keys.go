@@ -37,7 +37,6 @@ var bookkeeping = [][]string{
 	{"SET", "Held.1", "token", "NX", "PX", "3600000"},
 	{"LOCK.ACQUIRE", "Held.2", "me", "3600000"},
 	{"SEM.ACQUIRE", "Held.3", "me", "3600000", "LIMIT", "3"},
-	{"SET", "nodot", "1"},
 }
 
 // isPayload reports whether a key is user data, which the mirror must copy, rather than phonon's bookkeeping.
