@@ -108,7 +108,7 @@ func (c *Config) generalSettings() []Setting {
 		},
 		{
 			Key: "mirror",
-			Help: "Per region, a Redis that receives copies of cached payloads, for readers that can use only " +
+			Help: "Per region, a Redis that receives copies of the keys, for readers that can use only " +
 				"Redis. Its settings are listed under mirror. In a flag or variable, write the same YAML on one " +
 				"line. Every group gets two replicas in each region with a mirror.",
 			value: mirrors(&c.Mirror),

@@ -12,6 +12,7 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
+import uuid
 from collections import Counter
 from contextlib import closing
 from pathlib import Path
@@ -240,7 +241,7 @@ class DocsTest(Case):
         for block in with_session, with_failover:
             names: dict[str, Any] = {
                 "redis": SimpleNamespace(**{**vars(redis), "Redis": dial}),
-                "itertools": itertools, "Retry": Retry, "NoBackoff": NoBackoff,
+                "itertools": itertools, "uuid": uuid, "Retry": Retry, "NoBackoff": NoBackoff,
             }
             exec(block.replace("import.lock", self.name), names)
             self.assertEqual(dial().execute_command("LOCK.RELEASE", self.name, names["token"]), 0)
