@@ -18,7 +18,7 @@ var recoverHelp = topic{
 	about: "Force all groups that have lost their quorum back into service, or the named one. It first says whether " +
 		"acknowledged writes may be lost. If so, restart the missing nodes instead if you can.",
 	examples: []string{
-		"Go on without a region that is lost", "phononctl recover",
+		"Go on without a region that is lost, through a node that is left", "phononctl recover --addr 10.0.1.1",
 		"See what is left of a group, and what would be lost", "phononctl recover us-east-1 --dry-run",
 	},
 }

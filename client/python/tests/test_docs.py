@@ -88,8 +88,9 @@ class DocsTest(Case):
         """Runs a page's program that counts a log, and returns what it prints."""
         [block] = [block for block in code_blocks(page) if "read_log" in block]
         block = re.sub(r'redis://[^"]+', "redis://" + nodes()[0], block).replace('"views", {', f'"{self.name}", {{')
-        return subprocess.check_output([sys.executable, "-c", block], cwd=self.directory, timeout=TIMEOUT,
-                                       env={**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env}).decode()
+        env = {**os.environ, "PYTHONUTF8": "1", "PYTHONPATH": str(PACKAGE), **env}
+        output = subprocess.check_output([sys.executable, "-c", block], cwd=self.directory, timeout=TIMEOUT, env=env)
+        return output.decode()
 
     def test_counter_in_the_readme_counts_each_line_once(self) -> None:
         self.assertEqual(self.run_counter("README.md"), "{'n': 2}\n[('/a', 2), ('/b', 1)]\n")
