@@ -20,11 +20,6 @@ class TerminationTest(Case):
                           "is_stuck_in_c", "runs_a_loop", "aggregates", "sets_while_an_aggregator_closes"):
             self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
 
-    def test_program_flushes_if_it_first_uses_the_package_in_another_thread(self) -> None:
-        self.assertEqual(self.terminate("starts_in_a_thread"), (-signal.SIGTERM, 10))
-        self.assertEqual(self.terminate("starts_in_a_thread_and_goes_on_in_the_main_one"), (-signal.SIGTERM, 20))
-        self.assertEqual(self.terminate("starts_in_a_thread_and_handles_the_signal"), (0, 10))
-
     def test_program_with_nothing_to_flush_dies_at_once(self) -> None:
         self.assertEqual((self.terminate("holds_only_a_lock"), self.running.line()), ((-signal.SIGTERM, 0), None))
         self.assertEqual(self.terminate("is_stuck_in_c_without_work"), (-signal.SIGTERM, 0))

@@ -8,9 +8,7 @@ import socket
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from typing import Any, Callable
+from typing import Any
 
 import phonond
 import phonond.asyncio
@@ -19,15 +17,7 @@ collection, behaviour = sys.argv[1:]
 phonond._internal.updates.checkpoints.DELAY = 600
 phonond._internal.runtime.termination.UNWIND_TIME = 0.5
 socket.setdefaulttimeout(0.1 if behaviour.endswith("socket_timeout") else None)
-
-
-def in_a_thread(work: Callable[[], Any]) -> Any:
-    with ThreadPoolExecutor() as pool:
-        return pool.submit(work).result()
-
-
-configure = partial(phonond.configure, os.environ["PHONOND_NODES"].split(), db=1)
-client = in_a_thread(configure) if behaviour.startswith("starts_in_a_thread") else configure()
+client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 cache = phonond.LruCache()
 
 
@@ -153,33 +143,6 @@ def terminates_a_child() -> None:
         os.kill(child, signal.SIGTERM)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM
     handles_the_first_signal()
-
-
-def starts_in_a_thread() -> None:
-    in_a_thread(fill)
-    wait()
-
-
-def starts_in_a_thread_and_goes_on_in_the_main_one() -> None:
-    in_a_thread(fill)
-    phonond.Process()
-    try:
-        wait()
-    finally:
-        fill()
-
-
-def starts_in_a_thread_and_handles_the_signal() -> None:
-    in_a_thread(fill)
-    if (child := os.fork()) == 0:
-        time.sleep(600)
-    os.kill(child, signal.SIGTERM)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGTERM
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    phonond.Process()
-    print("working")
-    while True:
-        time.sleep(0.1)
 
 
 globals()[behaviour]()

@@ -3,13 +3,9 @@
 The handler raises SystemExit, so that the program stops adding updates, rolls back its transactions, and flushes at
 exit. A thread flushes in its place if that takes long: the program may have other threads, catch the exception, or be
 blocked in a C library, where Python runs no handler.
-
-Only the main thread can install a handler. Until that has used the package, faulthandler takes its place, and only a
-thread flushes.
 """
 
 import ctypes
-import faulthandler
 import logging
 import os
 import signal
@@ -47,38 +43,6 @@ _get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig"
 _set_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)(("PyOS_setsig", ctypes.pythonapi))
 
 
-class _Relay:
-    """Passes SIGTERM to a socket. faulthandler is the only handler that any thread can install.
-
-    Python knows nothing of it, so the program can still install its own, which replaces it.
-    """
-
-    def __init__(self) -> None:
-        self._signals, self._output = socket.socketpair()
-        self._signals.setblocking(True)
-        self._output.setblocking(False)
-        # Without all_threads, it would write nothing if the signal reaches a thread that is not Python's.
-        faulthandler.register(signal.SIGTERM, self._output.fileno(), all_threads=True)
-        self._handler = _get_c_handler(signal.SIGTERM)
-
-    def wait(self) -> bool:
-        """Returns whether the signal has arrived before the removal."""
-        with suppress(OSError):
-            if self._signals.recv(1):
-                return True
-        self._signals.close()
-        return False
-
-    def remove(self, forked: bool = False) -> None:
-        current = _get_c_handler(signal.SIGTERM)
-        faulthandler.unregister(signal.SIGTERM)  # restores the default, even over a later handler
-        if current != self._handler:
-            _set_c_handler(signal.SIGTERM, current)
-        self._output.close()
-        if forked:
-            self._signals.close()
-
-
 class Termination:
     """:param has_work: whether there is anything to flush
     :param flush: flushes, and calls finish
@@ -103,8 +67,6 @@ class Termination:
         self.exiting = False  # whether the flush at exit has begun, which the handler must not interrupt
         self.sealed = False  # whether the last flush has begun, after which no Process may be created
         self._installed = False
-        self._relay: Optional[_Relay] = None
-        self._relayed = False  # whether a relay has been considered
         self._creating = threading.RLock()
         self._watching = threading.Lock()
         self._answered = Latch()
@@ -116,48 +78,22 @@ class Termination:
         """
         if self._installed or not self._possible or threading.current_thread() is not threading.main_thread():
             return
-        with self._creating:
-            relay, self._relay = self._relay, None
-            if relay is not None:
-                relay.remove()
-            if _is_unhandled():
-                signal.signal(signal.SIGTERM, self._handle)
-                self._deactivate()
+        if "uwsgi" not in sys.modules and _has_default(signal.SIGTERM):
+            signal.signal(signal.SIGTERM, self._handle)
+            self._deactivate()
         if signal.getsignal(signal.SIGTERM) == self._handle:
             self._installed = True
             if _has_default(signal.SIGURG):
                 signal.signal(signal.SIGURG, self._answer)
                 _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
-            if relay is not None:
-                self.watch()
 
     def watch(self) -> None:
-        """Starts the thread and activates the handler, or else a relay. Any thread may call it."""
-        if self._inactive is None and not self._relayed and self._possible:
-            self._start_relay()
+        """Starts the thread and activates the handler, if that is installed. Any thread may call it."""
         if self._inactive is not None and self._watching.acquire(blocking=False):
             self._socket_pair()
             start_thread("termination", self._watch)
             if signal.getsignal(signal.SIGTERM) == self._handle and not _get_c_handler(signal.SIGTERM):
                 _set_c_handler(signal.SIGTERM, self._inactive)
-
-    def _start_relay(self) -> None:
-        with self._creating:
-            if not self._relayed and _is_unhandled():
-                relay = _Relay()
-                if start_thread("termination", lambda: self._watch_relay(relay)):
-                    self._relay = relay
-                else:
-                    relay.remove()
-            self._relayed = True
-
-    def _watch_relay(self, relay: _Relay) -> None:
-        pid = os.getpid()
-        if relay.wait() and pid == os.getpid():
-            if not self._has_work():
-                _die()
-            self.requested = True
-            self._die_after(self._flush)
 
     def _deactivate(self) -> None:
         self._inactive = _set_c_handler(signal.SIGTERM, None) or self._inactive
@@ -196,11 +132,10 @@ class Termination:
         with suppress(OSError):  # gevent's threads survive a fork, which closes the socket
             while signal.SIGTERM not in signals.recv(64) or not self._is_for_handler():
                 pass
-        if pid == os.getpid() and self.requested:
-            self._die_after(self._flush_later)
+        if pid != os.getpid() or not self.requested:
+            return
 
-    def _die_after(self, flush: Callable[[], None]) -> NoReturn:
-        start_thread("flush", flush)
+        start_thread("flush", self._flush_later)
         parent_process = getattr(sys.modules.get("multiprocessing"), "parent_process", lambda: None)
         time.sleep(DEADLINE if parent_process() is None else CHILD_DEADLINE)
         self._on_timeout()
@@ -232,7 +167,7 @@ class Termination:
     # A child must not write its signals to the parent's socket, so they are blocked until it has let go of that.
 
     def _before_fork(self) -> None:
-        if self._sockets is not None or self._relay is not None:
+        if self._sockets is not None:
             _forking.blocked = signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
 
     def _unblock(self) -> None:
@@ -241,8 +176,6 @@ class Termination:
 
     def _in_child(self) -> None:
         sockets, self._sockets = self._sockets, None
-        if self._relay is not None:
-            self._relay.remove(forked=True)
         self._reset()
         if signal.getsignal(signal.SIGTERM) == self._handle:
             self._deactivate()
@@ -256,10 +189,6 @@ class Termination:
 
 
 _forking = threading.local()
-
-
-def _is_unhandled() -> bool:
-    return "uwsgi" not in sys.modules and _has_default(signal.SIGTERM)
 
 
 def _has_default(number: int) -> bool:
