@@ -20,7 +20,7 @@ type storeUse struct {
 func (u *storeUse) outside() bool { return u.reported.Load() && !u.inside.Load() }
 
 var errOutside = fmt.Errorf("%w: Store has not used its transaction; it must write through tx, not through DB, "+
-	"or rows count again whenever it is repeated", ErrConfig)
+	"or rows count again whenever it is repeated; to skip events, filter them before Add", ErrConfig)
 
 // write calls Store, or writes the table. If the database rejects a row, write undoes the call, and returns the
 // rejection. An error has the mark errStore if the rows may have caused it.

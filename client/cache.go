@@ -38,6 +38,8 @@ type Cache[T any] struct {
 	x          *executor
 	created    time.Time
 	detached   atomic.Bool // [Update.Execute] does not get the values of a flush's context
+	// flushFailed is set while a flush has told the program of unmerged updates, and no full flush has succeeded since.
+	flushFailed atomic.Bool
 
 	tenure     *tenure         // that of the process when the cache was created
 	alive      context.Context // cancelled when the process ends, or [Cache.All] has handed the updates over
@@ -57,8 +59,6 @@ type Cache[T any] struct {
 	unacquired  []*cached[T]    // entries whose references are to be acquired in the background
 	checkpoints []checkpoint[T] // the entries that await one, oldest first
 	closed      bool
-	flushFailed bool          // a flush has told the program of unmerged updates, and no full flush has succeeded since
-	listed      bool          // since then, [Cache.All] was called, and no Set or flush has followed
 	adding      int           // number of entries that are being added
 	merging     int           // number of entries that are being merged
 	waiting     int           // number of calls of Set that wait for a background eviction
@@ -99,6 +99,8 @@ type cached[T any] struct {
 	blocked bool
 	// withheld is set if the last [Cache.All] that handed the updates over omitted the update as possibly merged.
 	withheld bool
+	// listed is set if [Cache.All] has yielded the update after a failed flush, so that the program may have saved it.
+	listed bool
 }
 
 // frozen reports whether the update must not change, because a merge is in progress or has an unknown outcome.
@@ -287,7 +289,6 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 			e.record = c.u.Merge(e.record, update)
 		}
 		next.done = true
-		c.listed = false
 		c.touch(e)
 	}
 	return next, nil
@@ -360,7 +361,6 @@ func (c *Cache[T]) insert(name string, ref *Reference, update T) *cached[T] {
 	e := &cached[T]{name: name, ref: ref, began: now, touched: now}
 	e.place = c.order.PushFront(e)
 	c.entries[name] = e
-	c.listed = false
 	c.startChange(e, update)
 	return e
 }

@@ -41,6 +41,7 @@ type progress[T any] struct {
 // startChange gives an entry without changes its first one. c.mu must be held.
 func (c *Cache[T]) startChange(e *cached[T], update T) {
 	e.record, e.changed = update, time.Now()
+	e.listed = e.listed && e.previous != nil
 	c.queueCheckpoint(e)
 }
 

@@ -14,10 +14,12 @@ import (
 type flusher interface {
 	// flushForClose merges within ctx, and waits for the database within storing.
 	flushForClose(ctx, storing context.Context, last bool) closeResult
+	hasFailedFlush() bool
 }
 
 type closeResult struct {
 	unmerged, unstored error
+	listed             error // for the updates that are left out: see [cached.listed]
 	stalled            error // why merging was given up, if the cluster has not responded
 }
 
@@ -33,6 +35,15 @@ func (p *Process) removeCache(c flusher) {
 	p.caches = slices.DeleteFunc(p.caches, func(each flusher) bool { return each == c })
 }
 
+// hasFailedFlush reports whether the program may be saving the updates of its caches.
+func (p *Process) hasFailedFlush() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.caches, flusher.hasFailedFlush)
+}
+
+func (c *Cache[T]) hasFailedFlush() bool { return c.flushFailed.Load() }
+
 // flushAndEnd flushes the caches, and ends the process. stalled reports whether it has waited for the cluster in vain.
 func (p *Process) flushAndEnd(ctx, storing context.Context) (stalled bool, _ error) {
 	select { // a concurrent Close must not end the process under this flush
@@ -46,7 +57,7 @@ func (p *Process) flushAndEnd(ctx, storing context.Context) (stalled bool, _ err
 	storing, cancel := context.WithTimeout(storing, p.c.timeout)
 	defer cancel()
 
-	var unmerged, unstored error
+	var unmerged, unstored, listed error
 	for _, last := range []bool{false, true} {
 		if last {
 			p.sealed.Store(true)
@@ -59,7 +70,7 @@ func (p *Process) flushAndEnd(ctx, storing context.Context) (stalled bool, _ err
 		for _, r := range results {
 			unstored = errors.Join(unstored, r.unstored)
 			if last {
-				unmerged = errors.Join(unmerged, r.unmerged)
+				unmerged, listed = errors.Join(unmerged, r.unmerged), errors.Join(listed, r.listed)
 			}
 			if r.stalled != nil {
 				stalled = true
@@ -69,28 +80,32 @@ func (p *Process) flushAndEnd(ctx, storing context.Context) (stalled bool, _ err
 	}
 	if unmerged != nil {
 		return stalled, fmt.Errorf("some updates are not merged; retrieve them with Cache.All and Cache.Unknown: %w",
-			unsafeError{errors.Join(unmerged, unstored)})
+			unsafeError{errors.Join(unmerged, listed, unstored)})
+	}
+	if listed != nil {
+		return stalled, unsafeError{errors.Join(listed, unstored)}
 	}
 	return stalled, unstored
 }
 
 func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r closeResult) {
-	c.mu.Lock()
-	listed, closed, left := c.listed, c.closed, c.order.Len()
-	c.mu.Unlock()
-	if listed {
-		// Only a program that has closed the cache has certainly called All in order to save the updates.
-		if !closed && left > 0 {
-			r.unmerged = fmt.Errorf("%w: Cache.All has yielded %d updates after a failed flush, so they are not sent",
-				ErrNotApplied, left)
-		}
-		return r
-	}
-
 	entries := c.selectEntries(func(*cached[T]) bool { return true })
 	if last {
 		entries = c.allEntries()
 	}
+	c.mu.Lock()
+	all, closed := len(entries), c.closed
+	entries = slices.DeleteFunc(entries, func(e *cached[T]) bool { return e.listed && !e.gone && !e.changed.IsZero() })
+	c.mu.Unlock()
+	if listed := all - len(entries); listed > 0 {
+		c.stop() // or a checkpoint would send them meanwhile
+		// Only a program that has closed the cache has certainly called All in order to save the updates.
+		if !closed {
+			r.listed = fmt.Errorf("%w: %d updates are not sent, because Cache.All has yielded them after a failed "+
+				"flush; unless you have saved them then, call it again", ErrNotApplied, listed)
+		}
+	}
+
 	w := c.x.watch(ctx)
 	defer w.close()
 	c.lendValues(ctx, w, entries, nil)
@@ -131,8 +146,14 @@ func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r clo
 // noteFlush records what a flush tells the program. After a failure, the program may save what [Cache.All] yields,
 // which [Process.Close] must then not send. full says that the flush was for all updates.
 func (c *Cache[T]) noteFlush(failed failures, full bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.flushFailed = slices.ContainsFunc(failed, failure.isUnmerged) || c.flushFailed && !full
-	c.listed = false
+	if unmerged := slices.ContainsFunc(failed, failure.isUnmerged); unmerged || full {
+		c.flushFailed.Store(unmerged)
+	}
+	if full { // the program has chosen to send them
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for _, e := range c.entries {
+			e.listed = false
+		}
+	}
 }

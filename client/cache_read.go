@@ -113,15 +113,16 @@ func (c *Cache[T]) All() iter.Seq2[string, T] {
 }
 
 func (c *Cache[T]) allUnmerged(handingOver bool) (all []named[T]) {
+	saving := c.p.hasFailedFlush()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.listed = c.flushFailed
 	for name, e := range c.entries {
 		for _, part := range e.withPrevious() {
 			part.withheld = handingOver && part.frozen()
 		}
 		if update, ok := c.unmerged(e); ok {
 			all = append(all, named[T]{name, update})
+			e.listed = saving
 		}
 	}
 	return all

@@ -144,6 +144,35 @@ func TestProcessCloseDoesNotSendSavedUpdates(t *testing.T) {
 	}, oneNode)
 }
 
+func TestProcessCloseSendsOnlyWhatWasNotSaved(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		d := slowDatabase(6 * time.Second) // outlasts the delay of a checkpoint
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{Prefix: "first."}))
+		defer w.cl.Close()
+		other, err := client.NewCache(w.p, d.update(false), quiet(client.CacheOptions{Prefix: "second."}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.set("a", "1")
+		if err := other.Set(t.Context(), "b", record{"2"}); err != nil {
+			t.Fatal(err)
+		}
+		w.ExpireAll(cancelled)
+		saved := len(maps.Collect(w.All())) + len(maps.Collect(other.All()))
+		w.set("late", "3")
+
+		if err := w.p.Close(t.Context()); !errors.Is(err, client.ErrNotApplied) || saved != 2 || d.events(t) != 1 {
+			t.Errorf("%d events are saved and %d stored, want 2 and 1; Close = %v", saved, d.events(t), err)
+		}
+		if n := w.do("EXISTS", "first.a", "second.b"); n != int64(0) {
+			t.Errorf("%v saved updates are merged too", n)
+		}
+	}, oneNode)
+}
+
 func TestProcessCloseReportsWhatRemains(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
