@@ -54,7 +54,11 @@ func (c *copier) checkClaim(ctx context.Context) error {
 	if err != nil || c.confirmed.load() == c.conn.identity() {
 		return err
 	}
-	return cmp.Or(c.checkKeys(ctx, owned, others), c.checkWidening(owned))
+	foreign, widening := c.checkKeys(ctx, owned, others), c.checkWidening(owned)
+	if widening != nil && errors.Is(foreign, errRefused) { // the cause, and what a confirmation would delete
+		return fmt.Errorf("%w; %w", widening, foreign)
+	}
+	return cmp.Or(foreign, widening)
 }
 
 // checkWidening returns an error if the mirror is to copy all keys to a server that has had only some. That is the

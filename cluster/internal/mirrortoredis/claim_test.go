@@ -127,6 +127,10 @@ func TestCopyingAllKeysInPlaceOfSomeNeedsConfirmation(t *testing.T) {
 	if redis.do(0, "EXISTS", "user:1") != int64(0) {
 		t.Error("a key was copied without a confirmation")
 	}
+	redis.do(0, "SET", "cart:1", "foreign")
+	n.expectState(Refused, `"cart:1"`)
+	n.expectState(Refused, `["*.*"]`)
+	redis.do(0, "DEL", "cart:1")
 	n = n.restartWith(Target{})
 	n.expectComplete()
 
