@@ -300,7 +300,7 @@ func (c *Config) Warnings() []string {
 
 	for _, r := range c.PlacementRules {
 		if trap := TrapIn(r.Prefix); trap != "" {
-			warn("placement_rules: %s", trap)
+			warn("placement_rules: %s; a new cluster does not start with this rule", trap)
 		}
 	}
 	for _, r := range c.Mirror.Regions() {

@@ -268,8 +268,10 @@ func (j *lockJob) describeHolder() string {
 	switch {
 	case err != nil && !errors.Is(err, redis.Nil):
 		return ", and the cluster is unreachable"
-	case err != nil || len(l.Holders) == 0:
+	case err != nil:
 		return ""
+	case len(l.Holders) == 0:
+		return ": its last holder has lost it, and the lock delay is still running"
 	}
 	h := l.Holders[0]
 	text := ": " + cli.Sanitize(h.Owner) + " holds it"

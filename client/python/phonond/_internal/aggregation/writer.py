@@ -86,7 +86,7 @@ class History:
         return ConfigError(
             "store has not used its cursor. Whatever it writes in another way is outside the transaction of "
             f"{self._cluster.schema.name}, and counts again in each retry. Write through the cursor, or, for Django's "
-            "ORM, let connect return Django's connection")
+            "ORM, let connect return Django's connection. To skip events, filter them before add")
 
     def note_failure(self, generation: int) -> float:
         """Returns how much longer the generation must fail before it is probed."""
