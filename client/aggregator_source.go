@@ -46,6 +46,11 @@ type loss[K comparable] struct {
 	event            rowsEvent[K] // the one at reached
 }
 
+// isPassedBy reports whether a reader that begins at first goes on from where it was, rather than going back.
+func (l *loss[K]) isPassedBy(first Position) bool {
+	return !l.reached.IsZero() && first.kind == l.reached.kind && first.after(l.reached)
+}
+
 // reader is what the application has done with a source since its position was read.
 type reader struct {
 	asked      bool     // it has called Position
@@ -74,7 +79,7 @@ func (s *source[K]) needsAdmission(first Position) bool {
 // such an event has the keys of the lost one, and differs from it if an earlier one was lost too.
 func (s *source[K]) skips(first Position, e *rowsEvent[K]) bool {
 	l := &s.loss
-	if len(l.event.keys) == 0 || first.kind != l.reached.kind || !first.after(l.reached) || !s.counted.before(l.reached) {
+	if len(l.event.keys) == 0 || !l.isPassedBy(first) || !s.counted.before(l.reached) {
 		return false
 	}
 	keys := make(map[K]bool, len(e.keys))
@@ -89,8 +94,7 @@ func (s *source[K]) skips(first Position, e *rowsEvent[K]) bool {
 // resumed from there. It is no error, because positions need not be consecutive.
 func (s *source[K]) doubt(first Position) string {
 	reached := s.loss.reached
-	goesOn := !reached.IsZero() && first.kind == reached.kind && first.after(reached)
-	if goesOn && (s.counted.before(reached) || !first.after(s.counted)) {
+	if s.loss.isPassedBy(first) && (s.counted.before(reached) || !first.after(s.counted)) {
 		return fmt.Sprintf("the source was lost at %v and is at position %v, but its reader goes on at %v, so events "+
 			"may be skipped; read on from Position, and give each consumer of a stream's group its own source",
 			reached, s.counted, first)

@@ -89,9 +89,11 @@ func (p *Process) flushAndEnd(ctx, storing context.Context) (stalled bool, _ err
 }
 
 func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r closeResult) {
-	entries := c.selectEntries(func(*cached[T]) bool { return true })
+	var entries []*cached[T]
 	if last {
 		entries = c.allEntries()
+	} else { // allEntries offers each unknown outcome only once, and the last pass must report it
+		entries = c.selectEntries(func(*cached[T]) bool { return true })
 	}
 	c.mu.Lock()
 	all, closed := len(entries), c.closed
@@ -113,7 +115,7 @@ func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r clo
 	// A large cache may take longer than the cluster has to respond, so the flush goes on while it makes progress.
 	var failed failures
 	for before := len(entries); before > 0; before = len(failed) {
-		limit := c.p.patience()
+		limit := c.p.closeTimeout()
 		limited, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no merge has succeeded for %v", limit))
 		var ended []generationID
 		ended, failed = c.flush(limited, entries)

@@ -194,7 +194,7 @@ func (p *Process) Close(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 
-	limit := p.patience()
+	limit := p.closeTimeout()
 	if stalled { // the cluster has had its time
 		limit = min(limit, time.Second)
 	}
@@ -210,9 +210,9 @@ func (p *Process) Close(ctx context.Context) error {
 	return unflushed
 }
 
-// patience is how long Close waits for the cluster to respond. After the session's remaining TTL, the cluster has
+// closeTimeout is how long Close waits for the cluster to respond. After the session's remaining TTL, the cluster has
 // expired the session anyway.
-func (p *Process) patience() time.Duration { return min(max(p.left(), time.Second), p.c.timeout) }
+func (p *Process) closeTimeout() time.Duration { return min(max(p.left(), time.Second), p.c.timeout) }
 
 // start runs f in the background, unless the process has ended.
 func (p *Process) start(f func()) {
