@@ -94,15 +94,10 @@ func (s *State) AwaitRunning(ctx context.Context, epoch uint64) (missing []strin
 	defer s.awaiting.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, rpc.StoppedTimeout)
 	defer cancel()
-	missing = tasks.Map(s.Load().NodeIDs(), func(node string) string {
+	return unconfirmed(s.Load().NodeIDs(), func(node string) bool {
 		_, err := s.Peers.Ask(ctx, node, "follow", strconv.AppendUint(nil, epoch, 10), FollowTimeout)
-		if err == nil || errors.Is(err, rpc.ErrStopped) {
-			return ""
-		}
-		return node
+		return err == nil || errors.Is(err, rpc.ErrStopped)
 	})
-	slices.Sort(missing)
-	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
 }
 
 // Propagate is like [State.AwaitAll], but does not queue behind other calls.
@@ -121,20 +116,28 @@ func (s *State) propagate(ctx context.Context, epoch uint64, skip func(node stri
 		return err
 	}
 	others := slices.DeleteFunc(s.Load().NodeIDs(), func(node string) bool { return node == s.Peers.Self })
-	missing = tasks.Map(append(others, s.Peers.Self), func(node string) string {
+	return unconfirmed(append(others, s.Peers.Self), func(node string) bool {
 		if node == s.Peers.Self {
-			if !s.Await(ctx, epoch) {
-				return node
-			}
-		} else if err := follow(node); err != nil {
+			return s.Await(ctx, epoch)
+		}
+		err := follow(node)
+		if err != nil {
 			s.Log.Warn("a node has not confirmed a metadata change; it will apply the change when it catches up",
 				"other", node, "error", err)
-			return node
 		}
-		return ""
+		return err == nil
 	})
+}
+
+// unconfirmed asks all nodes concurrently, and returns those that have not confirmed, sorted.
+func unconfirmed(nodes []string, confirms func(node string) bool) (missing []string) {
+	for i, confirmed := range tasks.Map(nodes, confirms) {
+		if !confirmed {
+			missing = append(missing, nodes[i])
+		}
+	}
 	slices.Sort(missing)
-	return slices.DeleteFunc(missing, func(node string) bool { return node == "" })
+	return missing
 }
 
 // Handlers returns the RPC handlers of this package by method name.
