@@ -135,6 +135,8 @@ func change(r *rand.Rand) [][]string {
 		return large(r)
 	case n < 300:
 		return [][]string{bookkeeping[r.IntN(len(bookkeeping))]}
+	case n < 320:
+		return [][]string{{"SET", "nodot", "1"}} // all other keys have a dot
 	case n < 1500:
 		return related(r)
 	}
