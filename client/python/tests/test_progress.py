@@ -5,6 +5,7 @@ from typing import Any
 from unittest import mock
 
 import phonond
+from phonond._internal.runtime.background import Signal
 from phonond._internal.updates import merging
 
 from .events import Events, EventsCase
@@ -74,6 +75,23 @@ class ProgressTest(EventsCase):
         down.clear()
         self.event(process, kind=kind).end_session()
         self.assertEqual(self.docs(), [{"n": 1}, {"n": 4}])
+
+    def test_background_thread_leaves_the_next_attempt_to_a_flush(self) -> None:
+        down = [True]
+        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
+        process, cache = self.process(), phonond.LruCache()
+        for _ in range(2):
+            cache.set("x", self.event(process, kind=kind))
+            cache.merge_all()
+        until(lambda: any(job.failures for job in process._scheduler.jobs()), "the first failure")
+
+        # The flush ends the same generation as the cache's second job, and is slower than the background thread.
+        wait = Signal.wait
+        flusher = threading.current_thread()
+        with mock.patch.object(Signal, "wait", lambda signal, seconds: wait(
+                signal, seconds + 0.5 * (threading.current_thread() is flusher))):
+            self.assertRaises(ZeroDivisionError, self.event(process, kind=kind).end_session)
+        down.clear()
 
     def test_close_stops_waiting_at_its_timeout_and_counts_the_running_attempt(self) -> None:
         release = threading.Event()

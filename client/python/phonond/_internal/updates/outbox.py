@@ -110,11 +110,11 @@ class Outbox:
             run.note_flush()
             # Waiting for older jobs would nest the calls of all queued handlers that flush.
             jobs = {job: each for job, each in jobs.items() if job.created >= run.created}
-        older = self._older(jobs)
-        known.update({job: job.failures for job in older})
+        rivals = self._rivals(jobs)
+        known.update({job: job.failures for job in rivals})
 
         unstored = self.scheduler.finish(
-            [*jobs, *older],
+            [*jobs, *rivals],
             wait_limit=0 if goal is Goal.ATTEMPT else self.session.wait_limit,
             watch=watch,
             longest_backoff=CLOSING_BACKOFF if goal is Goal.CLOSE else LONGEST_BACKOFF,
@@ -125,14 +125,15 @@ class Outbox:
                 failures[each] = unstored[each.job]
         return failures
 
-    def _older(self, jobs: Dict[Job, Delivery]) -> List[Job]:
-        """Returns this process's jobs for older generations of the same records."""
+    def _rivals(self, jobs: Dict[Job, Delivery]) -> List[Job]:
+        """Returns this process's other jobs for the same or older generations of the records. Any of them may make the
+        next attempt, whose error the flush has to raise."""
         waiting = {job.resource: job.generation or 0 for job in jobs if job.needs_task()}
         if not waiting:
             return []
         self._background([each for each in self.active() if each.resource in waiting and each.outcome is not None])
         return [job for job in self.scheduler.jobs()
-                if job not in jobs and (job.generation or 0) < waiting.get(job.resource, 0)]
+                if job not in jobs and (job.generation or 0) <= waiting.get(job.resource, -1)]
 
     def _merge_all(self, deliveries: Sequence[Delivery], wait: bool, watch: Optional[Watch]) -> Failures:
         """:param wait: whether to wait for the deliveries that other threads are working on"""
