@@ -30,8 +30,18 @@ const Schema = `CREATE TABLE IF NOT EXISTS phonond_generations (
     PRIMARY KEY (db, resource)
 )`
 
-// advance changes no row if the generation is stored already. It locks the row until the transaction ends, so a
-// second executor of the record waits for the outcome of the first.
+// lockRows locks rows until the transaction ends, so a second executor of a record waits for the outcome of the first,
+// and returns their generations. SQLite's write lock covers all rows.
+const lockRows = `INSERT INTO phonond_generations (db, resource, generation) VALUES %s
+ON CONFLICT (db, resource) DO UPDATE SET generation = phonond_generations.generation
+RETURNING resource, generation`
+
+const rowsPerLock = 1000
+
+// savepoint is named in the database's error if the transaction has ended.
+const savepoint = "SAVEPOINT write_must_not_commit_or_roll_back"
+
+// advance changes no row if the generation is stored already.
 const advance = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation`
@@ -53,7 +63,7 @@ const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
 
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
-// its error.
+// its error. If write commits or rolls back, Store fails.
 //
 // If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing and
 // returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a
@@ -87,12 +97,18 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 		return fmt.Errorf("read the guard: %w", err)
 	}
 	names := make([]string, len(records))
+	for i, r := range records {
+		if names[i], err = t.rowName(ctx, r.Resource); err != nil {
+			return fmt.Errorf("read the guard of %s: %w", r.Resource, err)
+		}
+	}
+	guards, err := t.lock(ctx, names)
+	if err != nil {
+		return fmt.Errorf("lock the guard: %w", err)
+	}
 	rows := make([]client.GuardRow, len(records))
 	for i, r := range records {
-		rows[i].Completion = r.Completion
-		if names[i], rows[i].Guard, err = t.lock(ctx, r.Completion); err != nil {
-			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
-		}
+		rows[i] = client.GuardRow{Completion: r.Completion, Guard: guards[names[i]]}
 	}
 	marks, err := t.marks(ctx)
 	if err != nil {
@@ -106,19 +122,34 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 		return err
 	}
 
+	// If write commits, no guard is ahead of its record. If it rolls back, it takes earlier records along, so the batch
+	// must fail. Its parts are then executed again.
+	if len(records) > 1 {
+		if _, err := t.tx.ExecContext(ctx, savepoint); err != nil {
+			return err
+		}
+	}
 	for i, r := range records {
 		if !verdict.Store[i] {
 			continue
 		}
-		if rows[i].Guard != 0 { // an operator has accepted the record, although the guard is ahead
-			if _, err := t.tx.ExecContext(ctx, reset, int64(r.Generation), t.db, names[i]); err != nil {
-				return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
-			}
+		advanced, err := t.advance(ctx, names[i], rows[i])
+		if err != nil {
+			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
+		}
+		if !advanced {
+			continue
 		}
 		if err := write(ctx, t.tx, r); err != nil {
 			return err
 		}
 	}
+	if len(records) > 1 {
+		if _, err := t.tx.ExecContext(ctx, "RELEASE "+savepoint); err != nil {
+			return err
+		}
+	}
+
 	// All of a cluster's transactions share the marks, so these are locked last.
 	for _, name := range slices.Sorted(maps.Keys(verdict.Marks)) {
 		if err := t.raiseMark(ctx, name, verdict.Marks[name]); err != nil {
@@ -135,24 +166,48 @@ type table struct {
 	postgres bool
 }
 
-// lock locks a record's row, and advances it if it is lower. It returns the row's name, and its generation unless it
-// was lower.
-func (t table) lock(ctx context.Context, c client.Completion) (name string, guard uint64, err error) {
-	if name, err = t.rowName(ctx, c.Resource); err != nil {
-		return "", 0, err
+// lock locks rows in the order of their names, and returns their generations. That of a missing row is 0.
+func (t table) lock(ctx context.Context, names []string) (map[string]uint64, error) {
+	guards := map[string]uint64{}
+	names = slices.Compact(slices.Clone(names))
+	if !t.postgres {
+		for _, name := range names {
+			var guard uint64
+			if err := t.tx.QueryRowContext(ctx, find, t.db, name).Scan(&guard); err != nil && !errors.Is(err, sql.ErrNoRows) {
+				return nil, err
+			}
+			guards[name] = guard
+		}
+		return guards, nil
 	}
-	result, err := t.tx.ExecContext(ctx, advance, t.db, name, int64(c.Generation))
+
+	for part := range slices.Chunk(names, rowsPerLock) {
+		values, args := make([]string, len(part)), make([]any, len(part))
+		for i, name := range part {
+			values[i], args[i] = fmt.Sprintf("(%d, $%d, 0)", t.db, i+1), name
+		}
+		if err := scanInto(ctx, t.tx, guards, fmt.Sprintf(lockRows, strings.Join(values, ", ")), args...); err != nil {
+			return nil, err
+		}
+	}
+	return guards, nil
+}
+
+// advance records a generation, and returns false if the row has it already.
+func (t table) advance(ctx context.Context, name string, row client.GuardRow) (bool, error) {
+	if row.Guard > row.Generation { // an operator has accepted the record, although the guard is ahead
+		_, err := t.tx.ExecContext(ctx, reset, int64(row.Generation), t.db, name)
+		return true, err
+	}
+	result, err := t.tx.ExecContext(ctx, advance, t.db, name, int64(row.Generation))
 	if err != nil {
-		return "", 0, err
+		return false, err
 	}
-	switch changed, err := result.RowsAffected(); {
-	case err != nil, changed > 0:
-		return name, 0, err
-	case changed < 0:
-		return "", 0, errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
+	changed, err := result.RowsAffected()
+	if err == nil && changed < 0 {
+		err = errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
 	}
-	err = t.tx.QueryRowContext(ctx, find, t.db, name).Scan(&guard)
-	return name, guard, err
+	return changed > 0, err
 }
 
 func (t table) marks(ctx context.Context) (map[string]int64, error) {
@@ -160,21 +215,26 @@ func (t table) marks(ctx context.Context) (map[string]int64, error) {
 	if t.postgres {
 		query += durableCommit
 	}
-	rows, err := t.tx.QueryContext(ctx, query)
+	marks := map[string]int64{}
+	return marks, scanInto(ctx, t.tx, marks, query)
+}
+
+// scanInto adds the rows of a query, each a name and a number, to a map.
+func scanInto[N int64 | uint64](ctx context.Context, tx *sql.Tx, numbers map[string]N, query string, args ...any) error {
+	rows, err := tx.QueryContext(ctx, query, args...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer rows.Close()
-	marks := map[string]int64{}
 	for rows.Next() {
 		var name string
-		var value int64
-		if err := rows.Scan(&name, &value); err != nil {
-			return nil, err
+		var number N
+		if err := rows.Scan(&name, &number); err != nil {
+			return err
 		}
-		marks[name] = value
+		numbers[name] = number
 	}
-	return marks, rows.Err()
+	return rows.Err()
 }
 
 // raiseUnlockedMark does not wait for a transaction that is writing the same mark, whose commit may hang.

@@ -76,6 +76,30 @@ func TestGuardSkipsOnlyStoredGenerationsOfTheSameResource(t *testing.T) {
 	}
 }
 
+func TestWriteThatEndsTheTransactionLosesNoOtherRecord(t *testing.T) {
+	_, db := newDatabase(t)
+	c := connect(t, 0)
+	for i, end := range []func(*sql.Tx) error{
+		(*sql.Tx).Commit,
+		(*sql.Tx).Rollback,
+		func(tx *sql.Tx) error { _, err := tx.Exec("ROLLBACK; BEGIN"); return err },
+	} {
+		g := generation + uint64(i)
+		batch := slices.Concat(views("a.ann", g), views("b.ann", g), views("b.ann", g), views("c.ann", g))
+		err := sqlguard.Store(t.Context(), c, db, batch, func(ctx context.Context, tx *sql.Tx, r client.Record[int]) error {
+			if err := add(ctx, tx, r); err != nil || r.Resource != "b.ann" {
+				return err
+			}
+			return end(tx)
+		})
+		if err == nil {
+			t.Fatalf("ending %d: Store succeeded", i)
+		}
+		check(t, sqlguard.Store(t.Context(), c, db, batch, add))
+		wantTotal(t, db, fmt.Sprint("ending ", i), int64(3*(i+1)))
+	}
+}
+
 func TestSecondExecutorFollowsTheOutcomeOfAHungOne(t *testing.T) {
 	for _, outcome := range []error{nil, errors.New("rolled back")} {
 		_, db := newDatabase(t)

@@ -10,6 +10,7 @@ import hashlib
 import inspect
 import sys
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import chain, compress
 from typing import (
     Any, Awaitable, Callable, Dict, Generator, Iterable, Iterator, List, Mapping, NamedTuple, Tuple, TypeVar)
 from urllib.parse import quote
@@ -32,11 +33,23 @@ SCHEMA = """CREATE TABLE IF NOT EXISTS phonond_generations (
     PRIMARY KEY (db, resource)
 )"""
 
-# Changes no row if the generation is stored already. It locks the row until the transaction ends, so a second executor
-# of the record waits for the outcome of the first.
+# Locks rows until the transaction ends, so a second executor of a record waits for the outcome of the first, and
+# returns their generations. It takes "(position, db, resource)" for each. SQLite's write lock covers all rows.
+_LOCK = """WITH wanted (i, db, resource) AS (VALUES {}), locked AS (
+    INSERT INTO phonond_generations (db, resource, generation) SELECT db, resource, 0 FROM wanted ORDER BY i
+    ON CONFLICT (db, resource) DO UPDATE SET generation = phonond_generations.generation
+    RETURNING db, resource, generation)
+SELECT generation FROM wanted JOIN locked USING (db, resource) ORDER BY i"""
+
+_ROWS_PER_LOCK = 1000
+
+# Changes no row if the generation is stored already.
 _ADVANCE = """INSERT INTO phonond_generations (db, resource, generation) VALUES (?, ?, ?)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
 WHERE phonond_generations.generation < excluded.generation"""
+
+# The database names the savepoint in its error if the transaction has ended.
+_SAVEPOINT = "SAVEPOINT write_must_not_commit_or_roll_back"
 
 _FIND = "SELECT generation FROM phonond_generations WHERE db = ? AND resource = ?"
 _RESET = "UPDATE phonond_generations SET generation = ? WHERE db = ? AND resource = ?"
@@ -67,6 +80,8 @@ _ROLLBACK_TIME = 5.0
 
 U = TypeVar("U", bound=Update)
 
+_Key = Tuple[int, str]  # the db and the resource of a row
+
 
 class _Dialect(NamedTuple):
     placeholder: str
@@ -79,7 +94,8 @@ class _Dialect(NamedTuple):
 def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], object]) -> None:
     """Calls write(cursor, update) for each record that is not stored yet, and commits. After an error it rolls back.
 
-    Call it from execute_batch, or from execute with [self], and let its exceptions propagate.
+    Call it from execute_batch, or from execute with [self], and let its exceptions propagate. If write commits or rolls
+    back, a batch fails, and its records are executed one by one.
 
     If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing
     and raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore
@@ -166,14 +182,27 @@ class _Table:
             return resource
         return "sha256:" + hashlib.sha256(encoded).hexdigest()
 
-    async def lock(self, db: int, name: str, generation: int) -> int:
-        """Locks a row, and advances it if it is lower. Returns its generation, or 0 if it was lower."""
+    async def lock(self, keys: List[_Key]) -> Dict[_Key, int]:
+        """Locks rows in the given order. Returns their generations, and 0 for a missing one."""
+        keys = list(dict.fromkeys(keys))
+        if self._dialect.sqlite:
+            return {key: int(max(await self.column(_FIND, *key), default=0)) for key in keys}
+        generations = []
+        for start in range(0, len(keys), _ROWS_PER_LOCK):
+            part = keys[start:start + _ROWS_PER_LOCK]
+            rows = ", ".join(f"({i}, ?::integer, ?::text)" for i in range(len(part)))
+            generations += await self.column(_LOCK.format(rows), *chain.from_iterable(part))
+        return dict(zip(keys, map(int, generations)))
+
+    async def advance(self, key: _Key, guard: int, generation: int) -> bool:
+        """Records a generation, and returns False if the row has it already. guard is what lock has returned."""
+        if guard > generation:  # an operator has accepted the record, although the guard is ahead
+            await self.execute(_RESET, generation, *key)
+            return True
         if self._dialect.sqlite:  # it has no RETURNING before 3.35
-            await self.execute(_ADVANCE, db, name, generation)
-            advanced = _changed(self._commands)
-        else:  # psycopg has no rowcount in pipeline mode
-            advanced = bool(await self.column(_ADVANCE + " RETURNING 1", db, name, generation))
-        return 0 if advanced else int((await self.column(_FIND, db, name))[0])
+            await self.execute(_ADVANCE, *key, generation)
+            return _changed(self._commands)
+        return bool(await self.column(_ADVANCE + " RETURNING 1", *key, generation))  # a pipeline has no rowcount
 
     async def raise_mark(self, name: str, value: int) -> None:
         if self._dialect.sqlite:
@@ -254,23 +283,28 @@ async def _store(
     records = _in_locking_order(updates)
     await durability.before_writes(table)
     empty = await table.column(_FIND_NONE)  # before the locks insert rows
-    names, rows = [], []
-    for update in records:
-        client = update._process.client
-        names.append(await table.row_name(client.db, update.resource_id))
-        guard = await table.lock(client.db, names[-1], update.generation)
-        rows.append(guards.Row(client._pool, update.resource_id, update.generation, guard))
+    keys = [(each._process.client.db, await table.row_name(each._process.client.db, each.resource_id))
+            for each in records]
+    locked = await table.lock(keys)
+    rows = [guards.Row(each._process.client._pool, each.resource_id, each.generation, locked[key])
+            for each, key in zip(records, keys)]
 
     marks = [replies.text(mark) for mark in empty + await table.column(_FIND_MARKS)]
     verdicts: List[bool]
     due: Dict[str, int]
     verdicts, due = await ask(guards.check, rows, marks)
 
-    for update, name, row, unstored in zip(records, names, rows, verdicts):
-        if unstored:
-            if row.guard:  # an operator has accepted the record, although the guard is ahead
-                await table.execute(_RESET, row.generation, row.pool.db, name)
+    # If write commits, no guard is ahead of its record. If it rolls back, it takes earlier records along, so the batch
+    # must fail. Its parts are then executed again.
+    unstored = list(compress(zip(records, keys), verdicts))
+    if len(unstored) > 1:
+        await table.execute(_SAVEPOINT)
+    for update, key in unstored:
+        if await table.advance(key, locked[key], update.generation):
             await write(update)
+    if len(unstored) > 1:
+        await table.execute("RELEASE " + _SAVEPOINT)
+
     for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last
         await table.raise_mark(name, value)
     await durability.before_commit(table)

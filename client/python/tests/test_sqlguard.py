@@ -68,6 +68,32 @@ class GuardTest(Case):
             sqlguard.store(db, [self.record("bob", 2)], add)
         self.assertEqual(self.views(), {"bob": 2})
 
+    def test_write_that_ends_the_transaction_loses_no_other_record(self):
+        connect, seen = self.connect, set()
+
+        def write(cursor, update):
+            if update._id == "bob" and update.generation not in seen:
+                seen.add(update.generation)
+                if ending == "commit":
+                    raise sqlite3.OperationalError("the disk is full")
+                return cursor.connection.rollback()
+            add(cursor, update)
+            if ending == "commit":
+                cursor.connection.commit()
+
+        class Batched(phonond.ConflictFreeUpdate):
+            @classmethod
+            def execute_batch(cls, updates):
+                with connect() as db:
+                    sqlguard.store(db, updates, write)
+
+        process, cache = self.process(), phonond.LruCache()
+        for total, ending in enumerate(("commit", "rollback"), 1):
+            for name in "ann", "bob", "cat":
+                cache.set(name, Batched(process, collection=self.name, doc={"n": 1}))
+            cache.expire_all()
+            self.assertEqual(self.views(), {"ann": total, "bob": total, "cat": total}, ending)
+
     def test_repeat_and_late_executor_are_skipped_silently(self):
         async def store_async(batch):
             async with aiosqlite.connect(self.path) as db:

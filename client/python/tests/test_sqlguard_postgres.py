@@ -70,6 +70,22 @@ class PostgresTest(Case):
                 self.check(f"pipeline mode: {pipeline}", connection)
         self.assertRaisesRegex(phonond.ConfigError, "autocommit", sqlguard.store, self.db, self.records("ann"), add)
 
+    def use_a_write_that_ends_the_transaction(self) -> None:
+        for end in "commit", "rollback":
+            records = self.records(*IDS)
+            with psycopg.connect(**self.address) as connection:
+                with self.assertRaisesRegex(psycopg.Error, "write_must_not_commit_or_roll_back"):
+                    sqlguard.store(connection, records, lambda *args: (add(*args), getattr(connection, end)()))
+                sqlguard.store(connection, records, add)
+            self.assertEqual(self.take_total(), len(IDS), end)
+
+    def use_a_batch_that_needs_several_statements_and_has_a_record_twice(self) -> None:
+        records = self.records(*map(str, range(1001)), "7")
+        with psycopg.connect(**self.address) as connection:
+            for batch in records[::3], records:
+                sqlguard.store(connection, batch, add)
+        self.assertEqual(self.take_total(), 1001)
+
     def use_psycopg_async(self) -> None:
         async def main() -> None:
             records = self.records(*IDS)

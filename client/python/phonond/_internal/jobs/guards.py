@@ -13,7 +13,7 @@ MISMATCH, POSSIBLY_STORED = "MISMATCH ", "possibly stored"
 
 
 class Row(NamedTuple):
-    """A record, and the generation that its row had when it was locked. One below the record's may be given as 0."""
+    """A record, and the generation that its row had when it was locked."""
 
     pool: Pool
     resource: str
