@@ -3,7 +3,7 @@
 import copy
 import os
 from functools import partial
-from numbers import Real
+from numbers import Number, Real
 from pickle import PickleError
 from types import MethodType
 from typing import (
@@ -339,11 +339,30 @@ class Update:
         kind = self._kind()
         if kind.fields is None:
             kind.fields = payloads.field_names(self) or None
+            kind.unstored_total = self._unstored_total()
+        if kind.unstored_total is not None:
+            raise ConfigError(
+                f"{type(self).__name__}.merge adds up {kind.unstored_total}, which the record lacks, so other workers' "
+                "shares would be lost: keep it in doc, or return it from state(). If it concerns only this worker, "
+                "begin its name with an underscore")
         if classes is not None:
             prefix = self._prefix()
             resource = self.resource_id
             custom = resource.startswith(records.PREFIX) and not resource.startswith(prefix)
             classes.add(kind, records.PREFIX if custom else prefix)
+
+    def _unstored_total(self) -> Optional[str]:
+        """Returns an attribute that merge adds up and the encoding drops, by merging two copies of the update."""
+        names = [name for name in sorted(self._local_names())
+                 if not name.startswith("_") and isinstance(vars(self)[name], (Number, dict))]
+        if not names or self._kind().merges_in_loop:
+            return None
+        try:
+            both = self._copy()._join_stored(self._copy())
+            stored = self._clone_with(self.decode(both._encoded())[1])
+            return next((name for name in names if attributes.is_doubled(vars(stored)[name], vars(both)[name])), None)
+        except Exception:  # a real merge reports it
+            return None
 
     def _prefix(self) -> str:
         """Returns the key prefix of the collection's records."""

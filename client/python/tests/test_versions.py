@@ -1,6 +1,7 @@
 """Tests that records survive other versions of a class, and those of other classes."""
 
 import json
+from collections import Counter
 from decimal import Decimal
 from typing import Any, Dict, List
 from unittest import mock
@@ -77,6 +78,25 @@ class VersionsTest(EventsCase):
         new.end_session()
         self.assertRaisesRegex(phonond.PendingError, "'clicks'.*retired_fields", old.end_session)
         self.assertEqual(until(lambda: self.rows, "the takeover"), [{"n": 2, "clicks": 5}])
+
+    def test_total_that_the_record_lacks_is_refused(self) -> None:
+        def add(name: str, value: Any, **methods: Any) -> None:
+            def merge(update: Any, other: Any) -> None:
+                setattr(update, name, getattr(update, name) + getattr(other, name))
+            update = self.event(process, kind=self.kind(**{"merge": merge, **methods}), _id=len(cache))
+            setattr(update, name, value)
+            cache.set(len(cache), update)
+
+        process, cache = self.process(), phonond.LruCache()
+        for value in 3, 0.5, Counter(home=1):
+            self.assertRaisesRegex(phonond.ConfigError, "adds up clicks", add, "clicks", value)
+        self.assertEqual(len(cache), 0)
+
+        add("clicks", 3, state=lambda update: {"clicks": update.clicks})
+        add("clicks", 3, merge=lambda update, other: setattr(update, "clicks", update.clicks + 1))
+        add("_clicks", 3)
+        add("messages", [3])
+        self.assertEqual(len(cache), 4)
 
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])
