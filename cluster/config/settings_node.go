@@ -100,10 +100,10 @@ func (c *Config) generalSettings() []Setting {
 		{
 			Key:     "max_memory",
 			Default: memoryAuto,
-			Help: "Limit on used_memory, as shown by INFO. Above it, groups led by this node accept only commands " +
-				"that need no more memory (reads, deletes, releases, renewals, expiry) and reject others with OOM. " +
-				"Keys are never evicted. auto is 60 % of the memory of the machine or container, or of GOMEMLIMIT if " +
-				"that is less. 0 means no limit.",
+			Help: "Limit on used_memory, as shown by INFO. Commands that can add data get OOM in the groups that this " +
+				"node leads once its heap reaches the limit, and in every group of which it has a replica once its " +
+				"data do. auto is 60 % of the memory of the machine or container, or of GOMEMLIMIT if that is less. " +
+				"0 means no limit.",
 			value: autoSize{size(&c.MaxMemory, 0, 1<<44).(scalar[Size]), &c.autoMemory, 0},
 		},
 		{

@@ -78,8 +78,8 @@ regions:
 # The staleness bound for local reads, after READONLY or through resp.replica_listen.
 #max_staleness: 5s
 
-# Above this heap size, the groups that this node leads reject commands that need more
-# memory. auto is 60 % of the memory of the machine or container. 0 means no limit.
+# The memory limit. Once this node's data reach it, every group with a replica here rejects commands that
+# add data. auto is 60 % of the memory of the machine or container. 0 means no limit.
 #max_memory: auto
 
 # Per region, a Redis that receives copies of the keys, for readers that know only Redis.
