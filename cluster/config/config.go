@@ -47,8 +47,8 @@ type Config struct {
 	RequestTimeout time.Duration
 	// RepairAfter is how long a node must be down before its replicas are replaced. 0 turns repair off. Default 5m.
 	RepairAfter time.Duration
-	// MaxMemory is the heap limit in bytes. Above it, groups led by this node reject commands that need more
-	// memory. 0 means no limit. auto is 0 until [Config.FitMemory] is called. Default auto.
+	// MaxMemory limits, in bytes, the node's data, and its heap while it leads. Above it, the node's groups reject
+	// commands that need more memory. 0 means no limit. auto is 0 until [Config.FitMemory] is called. Default auto.
 	MaxMemory  Size
 	autoMemory bool // max_memory is auto
 	// Mirror configures, by region, an external Redis that receives copies of cached values. Default none.

@@ -48,6 +48,7 @@ func TestDocumentedMirrorSettingsCoverAllClientKeyFormats(t *testing.T) {
 	settings := strings.NewReplacer(
 		find(`addresses: \[(.*)\]`), `"`+target+`"`,
 		find(`password_file: (\S+)`), password,
+		find(`(tls: .*)`), "", // this Redis has no certificate
 	).Replace(find("(?s)```yaml\n(.*?)```"))
 
 	node := startWithPayloads(t, settings)
