@@ -18,6 +18,15 @@ type GuardRow struct {
 	Guard uint64
 }
 
+// Ended returns the error for a batch whose transaction was committed or rolled back while this record was written. The
+// record becomes a dead letter, because a retry might repeat it, and the others are executed again.
+func (r GuardRow) Ended() error {
+	refused := &refusals{byRecord: map[generationID]error{}}
+	refused.add(r.Completion, Permanent(errors.New(
+		"possibly stored: write has committed or rolled back, which only sqlguard may do")))
+	return refused
+}
+
 // GuardVerdict is the result of [Client.CheckGuard].
 type GuardVerdict struct {
 	// Store says for each row whether its record must be written. Otherwise it is stored already.
@@ -101,7 +110,7 @@ func refusalOf(reply error) error {
 	return nil
 }
 
-// refusals is the error of a batch of which REF.GUARD has refused some records. It shows the first one's error.
+// refusals is the error of a batch of which the guard has refused some records. It shows the first one's error.
 type refusals struct {
 	error
 	byRecord map[generationID]error
@@ -116,7 +125,7 @@ func (r *refusals) add(c Completion, err error) {
 	r.byRecord[generationID{resource: c.Resource, generation: c.Generation}] = err
 }
 
-// refusalIn returns the claim's own error if err, the error of its batch, says that the cluster has refused it.
+// refusalIn returns the claim's own error if err, the error of its batch, says that the guard has refused it.
 func refusalIn(err error, c *job) error {
 	if r, ok := errors.AsType[*refusals](err); ok {
 		return r.byRecord[generationID{resource: c.Resource, generation: c.Generation}]

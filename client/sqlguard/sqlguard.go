@@ -38,17 +38,12 @@ RETURNING resource, generation`
 
 const rowsPerLock = 1000
 
-// savepoint is named in the database's error if the transaction has ended.
-const savepoint = "SAVEPOINT write_must_not_commit_or_roll_back"
+const set = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
+ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation`
 
-// advance changes no row if the generation is stored already.
-const advance = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
-ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
-WHERE phonond_generations.generation < excluded.generation`
+const advance = set + " WHERE phonond_generations.generation < excluded.generation"
 
 const find = "SELECT generation FROM phonond_generations WHERE db = $1 AND resource = $2"
-
-const reset = "UPDATE phonond_generations SET generation = $1 WHERE db = $2 AND resource = $3"
 
 // marksDB is the db of the marks: rows that say which clusters write the table. Only the cluster interprets them.
 const marksDB = -1
@@ -63,7 +58,8 @@ const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
 
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
-// its error. If write commits or rolls back, Store fails.
+// its error. write must neither commit nor roll back: its record then becomes a dead letter, because the guard cannot
+// tell what is stored of it.
 //
 // If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing and
 // returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a
@@ -89,9 +85,11 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 	write func(context.Context, *sql.Tx, client.Record[T]) error,
 ) (err error) {
 	// Concurrent batches lock rows in the same order, and so do not deadlock.
-	records = slices.SortedFunc(slices.Values(records), func(a, b client.Record[T]) int {
+	order := func(a, b client.Record[T]) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Generation, b.Generation))
-	})
+	}
+	records = slices.SortedFunc(slices.Values(records), order)
+	records = slices.CompactFunc(records, func(a, b client.Record[T]) bool { return order(a, b) == 0 })
 	var empty bool
 	if err := t.tx.QueryRowContext(ctx, findNone).Scan(&empty); err != nil { // before the locks insert rows
 		return fmt.Errorf("read the guard: %w", err)
@@ -122,31 +120,22 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 		return err
 	}
 
-	// If write commits, no guard is ahead of its record. If it rolls back, it takes earlier records along, so the batch
-	// must fail. Its parts are then executed again.
-	if len(records) > 1 {
-		if _, err := t.tx.ExecContext(ctx, savepoint); err != nil {
-			return err
-		}
-	}
+	// Each guard waits for its record, so that a write that commits leaves none for the records that follow.
 	for i, r := range records {
 		if !verdict.Store[i] {
 			continue
 		}
-		advanced, err := t.advance(ctx, names[i], rows[i])
+		transaction, err := t.advance(ctx, names[i], r.Generation)
 		if err != nil {
 			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
-		}
-		if !advanced {
-			continue
 		}
 		if err := write(ctx, t.tx, r); err != nil {
 			return err
 		}
-	}
-	if len(records) > 1 {
-		if _, err := t.tx.ExecContext(ctx, "RELEASE "+savepoint); err != nil {
-			return err
+		if ended, err := t.hasEnded(ctx, transaction); ended {
+			return rows[i].Ended()
+		} else if err != nil {
+			return fmt.Errorf("check the transaction after writing %s: %w", r.Resource, err)
 		}
 	}
 
@@ -193,21 +182,27 @@ func (t table) lock(ctx context.Context, names []string) (map[string]uint64, err
 	return guards, nil
 }
 
-// advance records a generation, and returns false if the row has it already.
-func (t table) advance(ctx context.Context, name string, row client.GuardRow) (bool, error) {
-	if row.Guard > row.Generation { // an operator has accepted the record, although the guard is ahead
-		_, err := t.tx.ExecContext(ctx, reset, int64(row.Generation), t.db, name)
-		return true, err
+// advance records a generation before it is written. An operator's acceptance may lower the row. It returns the id of
+// the transaction in PostgreSQL.
+func (t table) advance(ctx context.Context, name string, generation uint64) (transaction int64, err error) {
+	if t.postgres {
+		err = t.tx.QueryRowContext(ctx, set+" RETURNING txid_current()", t.db, name, int64(generation)).Scan(&transaction)
+	} else if _, err = t.tx.ExecContext(ctx, set, t.db, name, int64(generation)); err == nil {
+		_, err = t.tx.ExecContext(ctx, "SAVEPOINT phonond_record")
 	}
-	result, err := t.tx.ExecContext(ctx, advance, t.db, name, int64(row.Generation))
-	if err != nil {
-		return false, err
+	return transaction, err
+}
+
+// hasEnded reports whether the application has committed or rolled back since advance.
+func (t table) hasEnded(ctx context.Context, transaction int64) (ended bool, err error) {
+	if t.postgres {
+		err = t.tx.QueryRowContext(ctx, "SELECT txid_current() <> $1", transaction).Scan(&ended)
+	} else {
+		_, err = t.tx.ExecContext(ctx, "RELEASE phonond_record")
+		ended = err != nil && strings.Contains(err.Error(), "no such savepoint")
 	}
-	changed, err := result.RowsAffected()
-	if err == nil && changed < 0 {
-		err = errors.New("the driver does not count changed rows, so the guard cannot tell what is stored")
-	}
-	return changed > 0, err
+	// database/sql itself rolls back when ctx ends.
+	return ended || errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil, err
 }
 
 func (t table) marks(ctx context.Context) (map[string]int64, error) {

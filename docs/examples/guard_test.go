@@ -83,6 +83,7 @@ func TestWriteThatEndsTheTransactionLosesNoOtherRecord(t *testing.T) {
 		(*sql.Tx).Commit,
 		(*sql.Tx).Rollback,
 		func(tx *sql.Tx) error { _, err := tx.Exec("ROLLBACK; BEGIN"); return err },
+		func(tx *sql.Tx) error { _, err := tx.Exec("COMMIT"); return err },
 	} {
 		g := generation + uint64(i)
 		batch := slices.Concat(views("a.ann", g), views("b.ann", g), views("b.ann", g), views("c.ann", g))
@@ -92,8 +93,8 @@ func TestWriteThatEndsTheTransactionLosesNoOtherRecord(t *testing.T) {
 			}
 			return end(tx)
 		})
-		if err == nil {
-			t.Fatalf("ending %d: Store succeeded", i)
+		if err == nil || !strings.HasPrefix(err.Error(), "possibly stored") {
+			t.Fatalf("ending %d: Store = %v, want a record that is possibly stored", i, err)
 		}
 		check(t, sqlguard.Store(t.Context(), c, db, batch, add))
 		wantTotal(t, db, fmt.Sprint("ending ", i), int64(3*(i+1)))
@@ -143,8 +144,8 @@ func TestGuardAgainstADatabaseThatHasChanged(t *testing.T) {
 	}{
 		"unchanged":          {change: "SELECT 1", total: 3},
 		"empty or replaced":  {change: "TRUNCATE views, phonond_generations", total: 2},
-		"rolled back":        {change: "UPDATE views SET n = 1; UPDATE phonond_generations SET generation = generation - 1", total: 3},
-		"rolled back by two": {change: "UPDATE views SET n = 0; UPDATE phonond_generations SET generation = generation - 2", total: 2},
+		"rolled back":        {change: "UPDATE views SET n = 1; UPDATE phonond_generations SET generation = GREATEST(generation - 1, 0)", total: 3},
+		"rolled back by two": {change: "UPDATE views SET n = 0; UPDATE phonond_generations SET generation = GREATEST(generation - 2, 0)", total: 2},
 		"without its guard":  {change: "TRUNCATE phonond_generations", total: 4},
 		"without its marks":  {change: "DELETE FROM phonond_generations WHERE db = -1", total: 3},
 	} {

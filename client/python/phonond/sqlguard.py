@@ -43,16 +43,12 @@ SELECT generation FROM wanted JOIN locked USING (db, resource) ORDER BY i"""
 
 _ROWS_PER_LOCK = 1000
 
-# Changes no row if the generation is stored already.
-_ADVANCE = """INSERT INTO phonond_generations (db, resource, generation) VALUES (?, ?, ?)
-ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation
-WHERE phonond_generations.generation < excluded.generation"""
+_SET = """INSERT INTO phonond_generations (db, resource, generation) VALUES (?, ?, ?)
+ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation"""
 
-# The database names the savepoint in its error if the transaction has ended.
-_SAVEPOINT = "SAVEPOINT write_must_not_commit_or_roll_back"
+_ADVANCE = _SET + " WHERE phonond_generations.generation < excluded.generation"
 
 _FIND = "SELECT generation FROM phonond_generations WHERE db = ? AND resource = ?"
-_RESET = "UPDATE phonond_generations SET generation = ? WHERE db = ? AND resource = ?"
 
 # The db of the marks: rows that say which clusters write the table. Only the cluster interprets them.
 _MARKS_DB = -1
@@ -94,8 +90,8 @@ class _Dialect(NamedTuple):
 def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], object]) -> None:
     """Calls write(cursor, update) for each record that is not stored yet, and commits. After an error it rolls back.
 
-    Call it from execute_batch, or from execute with [self], and let its exceptions propagate. If write commits or rolls
-    back, a batch fails, and its records are executed one by one.
+    Call it from execute_batch, or from execute with [self], and let its exceptions propagate. write must neither commit
+    nor roll back: its record then becomes a dead letter, because the guard cannot tell what is stored of it.
 
     If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing
     and raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore
@@ -164,6 +160,7 @@ class _Table:
         self._queries = queries
         self._commands = commands
         self._call = call
+        self._transaction: List[Any] = []  # its id in PostgreSQL
 
     async def execute(self, statement: str, *values: object) -> None:
         await self._call(self._commands.execute, self._dialect.sql(statement), values)
@@ -194,15 +191,25 @@ class _Table:
             generations += await self.column(_LOCK.format(rows), *chain.from_iterable(part))
         return dict(zip(keys, map(int, generations)))
 
-    async def advance(self, key: _Key, guard: int, generation: int) -> bool:
-        """Records a generation, and returns False if the row has it already. guard is what lock has returned."""
-        if guard > generation:  # an operator has accepted the record, although the guard is ahead
-            await self.execute(_RESET, generation, *key)
+    async def advance(self, key: _Key, generation: int) -> None:
+        """Records a generation before it is written. An operator's acceptance may lower the row."""
+        if self._dialect.sqlite:
+            await self.execute(_SET, *key, generation)
+            await self.execute("SAVEPOINT phonond_record")
+        else:
+            self._transaction = await self.column(_SET + " RETURNING txid_current()", *key, generation)
+
+    async def has_ended(self) -> bool:
+        """Whether the transaction has been committed or rolled back since advance."""
+        if not self._dialect.sqlite:
+            return await self.column("SELECT txid_current()") != self._transaction
+        try:
+            await self.execute("RELEASE phonond_record")
+        except Exception as error:
+            if "no such savepoint" not in str(error):
+                raise
             return True
-        if self._dialect.sqlite:  # it has no RETURNING before 3.35
-            await self.execute(_ADVANCE, *key, generation)
-            return _changed(self._commands)
-        return bool(await self.column(_ADVANCE + " RETURNING 1", *key, generation))  # a pipeline has no rowcount
+        return False
 
     async def raise_mark(self, name: str, value: int) -> None:
         if self._dialect.sqlite:
@@ -294,16 +301,12 @@ async def _store(
     due: Dict[str, int]
     verdicts, due = await ask(guards.check, rows, marks)
 
-    # If write commits, no guard is ahead of its record. If it rolls back, it takes earlier records along, so the batch
-    # must fail. Its parts are then executed again.
-    unstored = list(compress(zip(records, keys), verdicts))
-    if len(unstored) > 1:
-        await table.execute(_SAVEPOINT)
-    for update, key in unstored:
-        if await table.advance(key, locked[key], update.generation):
-            await write(update)
-    if len(unstored) > 1:
-        await table.execute("RELEASE " + _SAVEPOINT)
+    # Each guard waits for its record, so that a write that commits leaves none for the records that follow.
+    for update, key, row in compress(zip(records, keys, rows), verdicts):
+        await table.advance(key, update.generation)
+        await write(update)
+        if await table.has_ended():
+            guards.refuse_ended(row)
 
     for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last
         await table.raise_mark(name, value)
@@ -378,12 +381,6 @@ def _dialect(connection: Any) -> _Dialect:
     return _Dialect(_PLACEHOLDERS[style], hasattr(sys.modules[driver], "sqlite_version"))
 
 
-def _changed(cursor: Any) -> bool:
-    if cursor.rowcount < 0:
-        raise ConfigError("the driver does not count changed rows, so the guard cannot tell what is stored")
-    return bool(cursor.rowcount)
-
-
 def _only_value(row: Any) -> Any:
     if isinstance(row, (int, str, bytes)):
         return row
@@ -396,8 +393,9 @@ def _is_text(resource: str) -> bool:
 
 
 def _in_locking_order(updates: Iterable[U]) -> List[U]:
-    """Sorts the records, so that concurrent batches lock their rows in the same order and do not deadlock."""
-    records = sorted(updates, key=lambda update: (update._process.client.db, update.resource_id, update.generation))
+    """Sorts the distinct records, so that concurrent batches lock their rows in the same order and do not deadlock."""
+    distinct = {(each._process.client.db, each.resource_id, each.generation): each for each in updates}
+    records = [distinct[key] for key in sorted(distinct)]
     for update in records:
         if not update.generation:
             raise ConfigError(f"{update.resource_id} has no generation: store it from execute or execute_batch")

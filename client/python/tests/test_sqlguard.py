@@ -68,18 +68,12 @@ class GuardTest(Case):
             sqlguard.store(db, [self.record("bob", 2)], add)
         self.assertEqual(self.views(), {"bob": 2})
 
-    def test_write_that_ends_the_transaction_loses_no_other_record(self):
-        connect, seen = self.connect, set()
+    def test_write_that_ends_the_transaction_makes_a_dead_letter_of_its_record_alone(self):
+        connect = self.connect
 
         def write(cursor, update):
-            if update._id == "bob" and update.generation not in seen:
-                seen.add(update.generation)
-                if ending == "commit":
-                    raise sqlite3.OperationalError("the disk is full")
-                return cursor.connection.rollback()
-            add(cursor, update)
-            if ending == "commit":
-                cursor.connection.commit()
+            for step in steps if update._id == "bob" else ["add"]:
+                add(cursor, update) if step == "add" else getattr(cursor.connection, step)()
 
         class Batched(phonond.ConflictFreeUpdate):
             @classmethod
@@ -88,11 +82,13 @@ class GuardTest(Case):
                     sqlguard.store(db, updates, write)
 
         process, cache = self.process(), phonond.LruCache()
-        for total, ending in enumerate(("commit", "rollback"), 1):
+        for steps, others, bob in [
+            (["add", "commit"], 1, 1), (["add", "rollback"], 2, 1), (["rollback", "add", "commit"], 3, 2),
+        ]:
             for name in "ann", "bob", "cat":
                 cache.set(name, Batched(process, collection=self.name, doc={"n": 1}))
-            cache.expire_all()
-            self.assertEqual(self.views(), {"ann": total, "bob": total, "cat": total}, ending)
+            self.assertRaisesRegex(phonond.DeadLetterError, "bob is a dead letter: possibly stored", cache.expire_all)
+            self.assertEqual(self.views(), {"ann": others, "bob": bob, "cat": others}, steps)
 
     def test_repeat_and_late_executor_are_skipped_silently(self):
         async def store_async(batch):

@@ -1,6 +1,7 @@
 """Tests the guard with PostgreSQL, through each driver and framework."""
 
 import asyncio
+import itertools
 import random
 from contextlib import closing, nullcontext, suppress
 from typing import Any
@@ -71,12 +72,12 @@ class PostgresTest(Case):
         self.assertRaisesRegex(phonond.ConfigError, "autocommit", sqlguard.store, self.db, self.records("ann"), add)
 
     def use_a_write_that_ends_the_transaction(self) -> None:
-        for end in "commit", "rollback":
+        for connect, end in itertools.product((psycopg.connect, psycopg2.connect), ("COMMIT", "ROLLBACK")):
             records = self.records(*IDS)
-            with psycopg.connect(**self.address) as connection:
-                with self.assertRaisesRegex(psycopg.Error, "write_must_not_commit_or_roll_back"):
-                    sqlguard.store(connection, records, lambda *args: (add(*args), getattr(connection, end)()))
-                sqlguard.store(connection, records, add)
+            with closing(connect(**self.address)) as db:
+                with self.assertRaisesRegex(phonond.PermanentError, "^possibly stored"):
+                    sqlguard.store(db, records, lambda cursor, update: (add(cursor, update), cursor.execute(end)))
+                sqlguard.store(db, records, add)
             self.assertEqual(self.take_total(), len(IDS), end)
 
     def use_a_batch_that_needs_several_statements_and_has_a_record_twice(self) -> None:

@@ -1,7 +1,7 @@
 """Asks the cluster which records sqlguard must store, and tells a run which ones it has refused."""
 
 import copy
-from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
+from typing import Any, Dict, List, NamedTuple, NoReturn, Optional, Sequence, Tuple
 
 from ...completion import Completion
 from ...exceptions import MismatchError, PendingError, PermanentError, PhononError
@@ -26,14 +26,14 @@ class UncheckedError(PendingError):
 
 
 class RefusedRecords(Exception):
-    """The cause of check's exception. It holds the error of each refused record, by resource and generation."""
+    """The cause of a refusal. It holds the error of each refused record, by resource and generation."""
 
     def __init__(self, errors: Dict[Tuple[str, int], PhononError]) -> None:
         super().__init__(errors)
         self.errors = errors
 
     def __str__(self) -> str:
-        return f"the cluster has refused {len(self.errors)} of the batch's records"
+        return f"the guard has refused {len(self.errors)} of the batch's records"
 
 
 def check(rows: Sequence[Row], marks: Sequence[str]) -> Tuple[List[bool], Dict[str, int]]:
@@ -53,9 +53,19 @@ def check(rows: Sequence[Row], marks: Sequence[str]) -> Tuple[List[bool], Dict[s
             due[name] = max(due.get(name, 0), value)
 
     if refused:
-        first = next(iter(refused.values()))
-        raise copy.copy(first) from RefusedRecords(refused)  # a record's own error must not refer to the batch
+        _refuse(refused)
     return verdicts, due
+
+
+def refuse_ended(row: Row) -> NoReturn:
+    """Makes a dead letter of a record whose write has ended the guard's transaction. A retry might repeat it."""
+    error = PermanentError(f"{POSSIBLY_STORED}: write has committed or rolled back, which only sqlguard may do")
+    _refuse({(row.resource, row.generation): error})
+
+
+def _refuse(errors: Dict[Tuple[str, int], PhononError]) -> NoReturn:
+    first = next(iter(errors.values()))
+    raise copy.copy(first) from RefusedRecords(errors)  # a record's own error must not refer to the batch
 
 
 def _ask(rows: Sequence[Row], marks: str) -> List[Any]:
