@@ -3,14 +3,14 @@
 import copy
 import os
 from functools import partial
-from numbers import Number, Real
+from numbers import Real
 from pickle import PickleError
 from types import MethodType
 from typing import (
     Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, cast)
 
 from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
-from ._internal.records import attributes, documents, payloads, pickles, records, subtraction
+from ._internal.records import attributes, documents, payloads, pickles, records, subtraction, totals
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.claims import Claim
@@ -338,8 +338,9 @@ class Update:
     def _register(self, classes: Optional[records.Classes]) -> None:
         kind = self._kind()
         if kind.fields is None:
-            kind.fields = payloads.field_names(self) or None
-            kind.unstored_total = self._unstored_total()
+            fields = payloads.field_names(self)
+            kind.unstored_total = self._unstored_total(fields)
+            kind.fields = fields or None  # last, because other threads then skip the check
         if kind.unstored_total is not None:
             raise ConfigError(
                 f"{type(self).__name__}.merge adds up {kind.unstored_total}, which the record lacks, so other workers' "
@@ -351,18 +352,14 @@ class Update:
             custom = resource.startswith(records.PREFIX) and not resource.startswith(prefix)
             classes.add(kind, records.PREFIX if custom else prefix)
 
-    def _unstored_total(self) -> Optional[str]:
-        """Returns an attribute that merge adds up and the encoding drops, by merging two copies of the update."""
-        names = [name for name in sorted(self._local_names())
-                 if not name.startswith("_") and isinstance(vars(self)[name], (Number, dict))]
-        if not names or self._kind().merges_in_loop:
+    def _unstored_total(self, fields: Collection[str]) -> Optional[str]:
+        """Returns an attribute that merge adds up, although the record lacks it."""
+        own = {name: value for name, value in vars(self).items() if name == "doc" or name not in _INTERNAL}
+        names = [name for name in own if name != "doc" and name not in fields and not name.startswith("_")]
+        # A trial must not reach objects that the copies would share, such as a message that merge acknowledges.
+        if not names or self._writes_itself() or self._kind().merges_in_loop or not attributes.is_plain(own):
             return None
-        try:
-            both = self._copy()._join_stored(self._copy())
-            stored = self._clone_with(self.decode(both._encoded())[1])
-            return next((name for name in names if attributes.is_doubled(vars(stored)[name], vars(both)[name])), None)
-        except Exception:  # a real merge reports it
-            return None
+        return totals.find_unstored(self, own, names)
 
     def _prefix(self) -> str:
         """Returns the key prefix of the collection's records."""

@@ -80,23 +80,30 @@ class VersionsTest(EventsCase):
         self.assertEqual(until(lambda: self.rows, "the takeover"), [{"n": 2, "clicks": 5}])
 
     def test_total_that_the_record_lacks_is_refused(self) -> None:
-        def add(name: str, value: Any, **methods: Any) -> None:
+        def add(name: str, value: Any, **methods: Any) -> Any:
             def merge(update: Any, other: Any) -> None:
                 setattr(update, name, getattr(update, name) + getattr(other, name))
             update = self.event(process, kind=self.kind(**{"merge": merge, **methods}), _id=len(cache))
             setattr(update, name, value)
             cache.set(len(cache), update)
+            return update
+
+        def add_up_views(update: Any, other: Any) -> None:
+            update.views += other.views
 
         process, cache = self.process(), phonond.LruCache()
-        for value in 3, 0.5, Counter(home=1):
+        for value in 3, 0, 0.5, Counter(home=1), Counter():
             self.assertRaisesRegex(phonond.ConfigError, "adds up clicks", add, "clicks", value)
         self.assertEqual(len(cache), 0)
 
         add("clicks", 3, state=lambda update: {"clicks": update.clicks})
-        add("clicks", 3, merge=lambda update, other: setattr(update, "clicks", update.clicks + 1))
+        add("merges", 1, merge=lambda update, other: setattr(update, "merges", update.merges + 1))
         add("_clicks", 3)
         add("messages", [3])
-        self.assertEqual(len(cache), 4)
+        views = property(lambda update: update.totals["views"], lambda update, n: update.totals.update(views=n))
+        behind_a_field = add("totals", {"views": 3}, views=views, merge=add_up_views,
+                             state=lambda update: {"views": update.views})
+        self.assertEqual((len(cache), behind_a_field.views), (5, 3))
 
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])

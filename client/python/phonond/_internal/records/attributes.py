@@ -22,13 +22,6 @@ def is_plain(value: Any) -> bool:
     return isinstance(value, (*CONTAINERS, tuple, frozenset)) and all(map(is_plain, value))
 
 
-def is_doubled(before: Any, after: Any) -> bool:
-    """Whether a number, or one in a dictionary, has doubled. A list is no total: it may hold messages."""
-    if isinstance(before, dict):
-        return any(is_doubled(each, after.get(key)) for key, each in before.items())
-    return issubclass(type(before), Number) and bool(before != after == 2 * before)
-
-
 def unshared(value: Any) -> Any:
     """Copies containers, but not the objects in them, which may be messages to acknowledge."""
     if not isinstance(value, CONTAINERS):
