@@ -93,6 +93,21 @@ class ProgressTest(EventsCase):
             self.assertRaises(ZeroDivisionError, self.event(process, kind=kind).end_session)
         down.clear()
 
+    def test_cache_learns_of_a_dead_letter_that_another_flush_has_met(self) -> None:
+        failure, errors = [RuntimeError()], []
+
+        def execute(update: Any) -> None:
+            raise failure[-1]
+        kind = self.kind(execute=execute)
+        process, cache = self.process(), phonond.LruCache(on_error=lambda key, error: errors.append(error))
+        for _ in range(2):
+            cache.set("x", self.event(process, kind=kind))
+            cache.merge_all()
+        until(lambda: errors, "the first failure")
+        failure.append(phonond.PermanentError())
+        self.assertRaises(phonond.DeadLetterError, self.event(process, kind=kind).end_session)
+        until(lambda: sum(isinstance(each, phonond.DeadLetterError) for each in errors) == 2, "both dead letters")
+
     def test_close_stops_waiting_at_its_timeout_and_counts_the_running_attempt(self) -> None:
         release = threading.Event()
         self.addCleanup(release.set)

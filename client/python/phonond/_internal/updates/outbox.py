@@ -123,6 +123,7 @@ class Outbox:
         for each in deliveries:
             if each.job in jobs and each.job in unstored:
                 failures[each] = unstored[each.job]
+        report_jobs({job: job.dead for job in rivals if job.dead is not None})
         return failures
 
     def _rivals(self, jobs: Dict[Job, Delivery]) -> List[Job]:
