@@ -97,14 +97,14 @@ func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r clo
 	}
 	c.mu.Lock()
 	all, closed := len(entries), c.closed
-	entries = slices.DeleteFunc(entries, func(e *cached[T]) bool { return e.listed && !e.gone && !e.changed.IsZero() })
+	entries = slices.DeleteFunc(entries, (*cached[T]).mayBeSaved)
 	c.mu.Unlock()
 	if listed := all - len(entries); listed > 0 {
 		c.stop() // or a checkpoint would send them meanwhile
 		// Only a program that has closed the cache has certainly called All in order to save the updates.
 		if !closed {
 			r.listed = fmt.Errorf("%w: %d updates are not sent, because Cache.All has yielded them after a failed "+
-				"flush; unless you have saved them then, call it again", ErrNotApplied, listed)
+				"flush; call it again, and save them in place of what you have saved under their names", ErrNotApplied, listed)
 		}
 	}
 
@@ -143,6 +143,11 @@ func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r clo
 	}
 	r.unstored = c.errorOf(append(unstored, w.wait(storing)...))
 	return r
+}
+
+// mayBeSaved reports whether the program may have saved changes that the entry or its previous still holds.
+func (e *cached[T]) mayBeSaved() bool {
+	return e.listed && !e.gone && (!e.changed.IsZero() || e.previous != nil && !e.previous.changed.IsZero())
 }
 
 // noteFlush records what a flush tells the program. After a failure, the program may save what [Cache.All] yields,

@@ -130,6 +130,12 @@ func TestProcessCloseDoesNotSendSavedUpdates(t *testing.T) {
 			"Close fails":     {fail: func(w *worker) { w.Close(cancelled) }},
 			"ExpireAll fails": {fail: func(w *worker) { w.ExpireAll(cancelled) }, want: client.ErrNotApplied},
 			"session is lost": {fail: func(w *worker) { w.do("SESSION.CLOSE", w.p.ID()); <-w.p.Context().Done() }},
+			"checkpoint fails": {want: client.ErrNotApplied, fail: func(w *worker) {
+				w.do("ACL", "SETUSER", "default", "-ref.acquire")
+				time.Sleep(4 * time.Second) // the checkpoint has taken the changes out of their entries
+				w.ExpireAll(cancelled)
+				w.do("ACL", "SETUSER", "default", "+ref.acquire")
+			}},
 		} {
 			d := newDatabase(nil)
 			w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
