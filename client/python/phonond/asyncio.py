@@ -20,6 +20,7 @@ from ._internal.aggregation.positions import Position
 from ._internal.aggregation.reader import WouldBlock
 from ._internal.aggregation.sender import BATCH_ROWS
 from ._internal.runtime import threads
+from ._internal.runtime.cancellation import Cancellation
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import running_loop
 from ._internal.runtime.threads import after_detached
@@ -46,9 +47,14 @@ T = TypeVar("T")
 
 async def call(f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None) -> T:
     """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
-    is called with its result.
+    is called with its result. But a blocking pop that is still waiting ends, and takes nothing.
     """
-    return await threads.call(f, *args, undo=undo)
+    cancellation = Cancellation()
+    try:
+        return await threads.call(cancellation.run, f, *args, undo=undo)
+    except asyncio.CancelledError:
+        cancellation.request()
+        raise
 
 
 class Reference:

@@ -34,6 +34,20 @@ class AsyncioTest(EventsCase, unittest.IsolatedAsyncioTestCase):
         await asyncio.gather(*(work() for _ in range(50)))
         self.assertEqual(len(set(tokens)), 50)
 
+    async def test_cancelled_pop_leaves_the_next_element_to_others(self):
+        ended = threading.Event()
+
+        def pop():
+            try:
+                return self.client.blpop(self.name, 0)
+            finally:
+                ended.set()
+        with self.assertRaises(asyncio.TimeoutError):
+            await asyncio.wait_for(phonond.asyncio.call(pop), 0.2)
+        self.assertTrue(await phonond.asyncio.call(ended.wait, TIMEOUT))
+        self.client.rpush(self.name, "job")
+        self.assertEqual(await phonond.asyncio.call(self.client.blpop, self.name, 0), (self.name.encode(), b"job"))
+
     async def test_blocked_event_loop_keeps_its_locks(self):
         async with self.p.lock(self.name) as lock:
             time.sleep(3)

@@ -128,7 +128,7 @@ async def call(
         if future.done():
             if error is None:
                 start_undo(result)
-            else:
+            elif not isinstance(error, asyncio.CancelledError):
                 logger.warning("a call failed after its task was cancelled: %r", error)
         elif error is None:
             future.set_result(result)

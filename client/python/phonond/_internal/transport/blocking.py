@@ -43,6 +43,11 @@ def duration(command: Sequence[Any]) -> float:
     return max(map(_timeout, timeouts), default=0.0) / (1 if known in _SECONDS else 1000)
 
 
+def takes_element(command: Sequence[Any]) -> bool:
+    """Whether a command waits for an element that no other client then gets."""
+    return name(command) in _SECONDS or name(command) == "XREADGROUP"
+
+
 def _word(argument: Any) -> str:
     return (str(argument, "latin1") if isinstance(argument, (bytes, memoryview)) else str(argument)).upper()
 

@@ -1,6 +1,8 @@
 """Link is a connection to one node."""
 
+import asyncio
 import os
+import socket
 from contextlib import contextmanager, suppress
 from typing import Any, Container, Iterator, List, Optional, Protocol, Sequence
 
@@ -8,6 +10,7 @@ import redis
 from redis.connection import Connection
 
 from ...exceptions import NotAppliedError, UnknownOutcomeError
+from ..runtime import cancellation
 from ..runtime.clock import now
 from . import blocking, packing
 from .names import NameWatch
@@ -57,6 +60,7 @@ class Link:
         self._watchdog = watchdog
         self._heard = self.created  # when the current silence began, or the watchdog last vouched for the node
         self._pid = os.getpid()
+        self._hung_up = False
         self._name = NameWatch(address.host, getattr(connection, "_sock", None))
 
     def greet(self) -> None:
@@ -90,7 +94,12 @@ class Link:
             self._check()
             self._connection.send_packed_command(packed, check_health=False)
             for i, command in enumerate(commands):
-                self._await_reply(max(waits, blocking.duration(command)), timeout)
+                blocks = max(waits, blocking.duration(command))
+                if blocks and blocking.takes_element(command):
+                    with cancellation.reacting(self._hang_up):
+                        self._await_reply(blocks, timeout)
+                else:
+                    self._await_reply(blocks, timeout)
                 try:
                     read = self._connection.read_response
                     found.append(read(disable_decoding=True) if i in binary else read())
@@ -98,6 +107,8 @@ class Link:
                     found.append(_classified(error))
         except (redis.RedisError, OSError) as error:
             self.close()
+            if self._hung_up:
+                raise asyncio.CancelledError from error
             if isinstance(error, (redis.AuthenticationError, *_NOT_APPLIED_ERRORS)):  # redis-py disconnects on these
                 found.append(_classified(error))
             return found + [self._broken(error)] * (len(commands) - len(found))
@@ -105,7 +116,7 @@ class Link:
             self.close()
             raise
 
-        if any(isinstance(each, TRANSIENT) for each in found):
+        if self._hung_up or any(isinstance(each, TRANSIENT) for each in found):
             self.close()  # fail over to another node
         return found
 
@@ -153,6 +164,12 @@ class Link:
         self.closed = True
         with suppress(AttributeError):  # from redis-py, if another thread is disconnecting too
             self._connection.disconnect()
+
+    def _hang_up(self) -> None:
+        """Ends a wait, which would take an element for nobody. A reply that is on its way can still be read."""
+        self._hung_up = True
+        with suppress(OSError, TypeError):  # it is closed already
+            socket.socket.shutdown(self._connection._sock, socket.SHUT_WR)  # that of SSLSocket would end the reading
 
     def _check(self) -> None:
         if self.closed:  # redis-py would reconnect silently, losing the WATCH
