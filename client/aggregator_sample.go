@@ -1,13 +1,16 @@
 package client
 
 import (
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
+	"phonond/client/internal/cell"
 	"phonond/client/internal/wire"
 )
 
@@ -21,10 +24,10 @@ const headSamples = 8
 // eventSample identifies the event at a position.
 type eventSample struct {
 	position Position
-	hash     uint32
+	hash     eventHash
 }
 
-func (s eventSample) String() string { return fmt.Sprintf("%s:%08x", s.position.cell(), s.hash) }
+func (s eventSample) String() string { return fmt.Sprintf("%s:%s", s.position.cell(), s.hash) }
 
 // parseSamples parses "position:hash,position:hash", or "".
 func parseSamples(text string) (samples []eventSample, _ error) {
@@ -32,51 +35,94 @@ func parseSamples(text string) (samples []eventSample, _ error) {
 		return nil, nil
 	}
 	for one := range strings.SplitSeq(text, ",") {
-		position, digits, _ := strings.Cut(one, ":")
-		at, positionErr := ParsePosition(position)
-		hash, hashErr := strconv.ParseUint(digits, 16, 32)
-		if positionErr != nil || hashErr != nil {
+		position, hash, _ := strings.Cut(one, ":")
+		at, err := ParsePosition(position)
+		if err != nil || len(hash) != keyDigits && len(hash) != 2*keyDigits {
 			return nil, wire.ErrBadReply
 		}
-		samples = append(samples, eventSample{position: at, hash: uint32(hash)})
+		samples = append(samples, eventSample{position: at, hash: eventHash(hash)})
 	}
 	return samples, nil
 }
 
-// hashKeys returns the hash of an event. It leaves out the values, so that a program may gain a field, and it does not
-// depend on the order of the keys.
-func hashKeys[K comparable](parts keyParts, keys []K) (hash uint32) {
-	seen := make(map[K]bool, len(keys))
-	var encoded []byte
-	for i, key := range keys {
-		if !seen[key] {
-			seen[key] = true
-			encoded = parts.appendCell(encoded[:0], reflect.ValueOf(&keys[i]).Elem())
-			hash += crc32.ChecksumIEEE(encoded)
+// eventHash has eight hexadecimal digits for an event's keys and, if the aggregator has sums, four for their names and
+// four for their values. The values of other operators are left out, because they are often the time of reading.
+type eventHash string
+
+const keyDigits, nameDigits = 8, 4
+
+// matches compares the values only if the sums have the same names, so that a program may gain a field.
+func (h eventHash) matches(other eventHash) bool {
+	const named = keyDigits + nameDigits
+	sameSums := len(h) > named && len(other) > named && h[:named] == other[:named]
+	return h == other || h[:keyDigits] == other[:keyDigits] && !sameSums
+}
+
+// hash does not depend on the order of the rows or of the fields.
+func (e *rowsEvent[K]) hash(s *schema) eventHash {
+	var keys, names, values uint32
+	hasSums := false
+	for i := range s.columns {
+		if c := &s.columns[i]; c.operator == sumOperator {
+			names, hasSums = names+crc32.ChecksumIEEE([]byte(c.name)), true
 		}
 	}
-	return hash
+	seen := make(map[K]bool, len(e.keys))
+	var encoded, summand []byte
+	for n, key := range e.keys {
+		encoded = s.key.appendCell(encoded[:0], reflect.ValueOf(&e.keys[n]).Elem())
+		if !seen[key] {
+			seen[key] = true
+			keys += crc32.ChecksumIEEE(encoded)
+		}
+		for i := range s.columns {
+			c := &s.columns[i]
+			if number := c.summand(&e.values[n*len(s.columns)+i]); number != 0 {
+				summand = append(append(summand[:0], encoded...), c.name...)
+				summand = binary.BigEndian.AppendUint64(summand, math.Float64bits(number))
+				values += crc32.ChecksumIEEE(summand)
+			}
+		}
+	}
+	if !hasSums {
+		return eventHash(fmt.Sprintf("%08x", keys))
+	}
+	return eventHash(fmt.Sprintf("%08x%04x%04x", keys, uint16(names), uint16(values)))
+}
+
+// summand returns the float that is nearest to a sum's value, whatever its type, and 0 for another operator.
+func (c *column) summand(v *value) float64 {
+	switch {
+	case c.operator != sumOperator || !v.present:
+		return 0
+	case c.tag == cell.Decimal:
+		number, _ := strconv.ParseFloat(v.text, 64) // beyond the range it is infinite, as in Python
+		return number
+	case c.tag == cell.Float:
+		return v.float
+	}
+	return float64(v.integer)
 }
 
 // sampler takes the samples of the batches of one source. It hashes only the events that are sampled.
 type sampler[K comparable] struct {
 	taken int      // the samples of the head since the source's position was read
 	head  []string // those of the open batch
-	// lastKeys are those of the open batch's last event. They are not copied: [source.event] keeps them until the source's
-	// next event, which either enters the batch too, or follows a rewind, which seals it.
-	lastKeys []K
+	// last is the open batch's last event. Its rows are not copied: [source.event] keeps them until the source's next
+	// event, which either enters the batch too, or follows a rewind, which seals it.
+	last rowsEvent[K]
 }
 
 // addToHead samples an event that enters the open batch.
-func (s *sampler[K]) addToHead(parts keyParts, at Position, keys []K) {
+func (s *sampler[K]) addToHead(schema *schema, at Position, e *rowsEvent[K]) {
 	s.taken++
-	s.head = append(s.head, eventSample{position: at, hash: hashKeys(parts, keys)}.String())
+	s.head = append(s.head, eventSample{position: at, hash: e.hash(schema)}.String())
 }
 
 // endBatch returns the arguments of the option SAMPLES for the open batch.
-func (s *sampler[K]) endBatch(parts keyParts) (head, tail string) {
+func (s *sampler[K]) endBatch(schema *schema) (head, tail string) {
 	head, s.head = strings.Join(s.head, ","), nil
-	return head, fmt.Sprintf("%08x", hashKeys(parts, s.lastKeys))
+	return head, string(s.last.hash(schema))
 }
 
 // comparison compares a reader's events with the cluster's samples.
@@ -112,7 +158,7 @@ func (c *comparison) accepts(event eventSample, first bool) bool {
 		next := c.ahead[0]
 		c.ahead = c.ahead[1:]
 		switch {
-		case next == event:
+		case next.position == event.position && next.hash.matches(event.hash):
 			c.hits++
 		case next.position == event.position:
 			return false
@@ -162,6 +208,6 @@ func (s *supplement) take(event eventSample) {
 		s.head, s.last = append(s.head, event.String()), event.position
 	}
 	if event.position == s.counted {
-		s.tail = fmt.Sprintf("%08x", event.hash)
+		s.tail = string(event.hash)
 	}
 }

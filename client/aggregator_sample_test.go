@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,10 @@ import (
 
 // sampleCases are those that the Python package must pass too.
 type sampleCases struct {
+	Sums []struct {
+		Rows [][2]json.RawMessage
+		Hash string
+	}
 	Hashes []struct {
 		Keys  []any
 		Cells []string
@@ -37,7 +42,7 @@ type sampleCases struct {
 
 func loadSampleCases(t *testing.T) (cases sampleCases) {
 	check(json.Unmarshal(must(os.ReadFile("testdata/samples.json")), &cases))
-	if len(cases.Hashes) == 0 || len(cases.Readers) == 0 || len(cases.Begins) == 0 {
+	if len(cases.Sums) == 0 || len(cases.Hashes) == 0 || len(cases.Readers) == 0 || len(cases.Begins) == 0 {
 		t.Fatal("a kind of cases is missing")
 	}
 	return cases
@@ -72,10 +77,15 @@ func (n sourceNode) calls(command string) []string {
 	return slices.DeleteFunc(n.Received(), func(call string) bool { return !strings.HasPrefix(call, command+" ") })
 }
 
-// samples returns the head and the tail of each batch.
+var hashWithSums = regexp.MustCompile(`\b([0-9a-f]{8})[0-9a-f]{8}([, ]|$)`)
+
+// withoutSums leaves the hashes in a call only their digits for the keys.
+func withoutSums(call string) string { return hashWithSums.ReplaceAllString(call, "$1$2") }
+
+// samples returns the head and the tail of each batch, without the sums.
 func (n sourceNode) samples() (batches []string) {
 	for _, call := range n.calls("AGG.ADD") {
-		_, rest, _ := strings.Cut(call, " SAMPLES ")
+		_, rest, _ := strings.Cut(withoutSums(call), " SAMPLES ")
 		batches = append(batches, strings.Join(strings.Split(rest, " ")[:2], " "))
 	}
 	return batches
@@ -147,6 +157,29 @@ func TestEventsHaveTheSameHashAsInPython(t *testing.T) {
 	}
 }
 
+func TestSumsHaveTheSameHashAsInPython(t *testing.T) {
+	type sums struct {
+		N       *int64         `aggregate:"n,sum"`
+		Bytes   int64          `aggregate:"bytes,sum"`
+		Seconds float64        `aggregate:"seconds,sum"`
+		Slowest float64        `aggregate:"slowest,max"`
+		Price   client.Decimal `aggregate:"price,sum"`
+	}
+	for _, tc := range loadSampleCases(t).Sums {
+		rows := make([]client.Row[string, sums], len(tc.Rows))
+		for i, row := range tc.Rows {
+			check(errors.Join(json.Unmarshal(row[0], &rows[i].Key), json.Unmarshal(row[1], &rows[i].Values)))
+		}
+		n := startSourceNode(t, "", "", "")
+		c := clientWith(t, client.Config{Addrs: []string{n.Addr}})
+		a := must(client.NewAggregator(t.Context(), c, "views", client.AggregatorOptions[string, sums]{}))
+		check(errors.Join(a.AddManyFrom(t.Context(), "log", client.Offset(1), rows...), a.Close(t.Context())))
+		if call, want := n.calls("AGG.ADD")[0], " SAMPLES 1:"+tc.Hash+" "+tc.Hash+" "; !strings.Contains(call, want) {
+			t.Errorf("%s: sent %q, want %q", tc.Rows, call, want)
+		}
+	}
+}
+
 func TestReaderIsComparedWithTheSamplesAsInPython(t *testing.T) {
 	for _, tc := range loadSampleCases(t).Readers {
 		t.Run(tc.Name, func(t *testing.T) {
@@ -173,7 +206,7 @@ func TestReaderIsComparedWithTheSamplesAsInPython(t *testing.T) {
 			if tc.Supplement != nil {
 				want = []string{"AGG.SAMPLE views log " + tc.Position + " " + strings.Join(tc.Supplement, " ")}
 			}
-			if got := n.calls("AGG.SAMPLE"); !slices.Equal(got, want) {
+			if got := n.calls("AGG.SAMPLE"); withoutSums(strings.Join(got, "\n")) != strings.Join(want, "\n") {
 				t.Errorf("sent %q, want %q", got, want)
 			}
 		})
@@ -254,7 +287,7 @@ func TestBatchThatEndsBySizeHasTheHashOfItsLastEvent(t *testing.T) {
 
 		batches := n.calls("AGG.ADD views SOURCE")
 		for _, call := range batches {
-			args := strings.SplitN(call, " ", 10)
+			args := strings.SplitN(withoutSums(call), " ", 10)
 			if want := fmt.Sprintf("%08x", hashes[must(strconv.Atoi(args[5]))]); args[8] != want || len(batches) < 2 {
 				t.Errorf("one of %d batches is %q, want the tail %s", len(batches), args[:9], want)
 			}

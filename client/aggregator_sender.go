@@ -204,9 +204,9 @@ func (s *sender[K]) add(c *chain[K], e *rowsEvent[K], at Position) {
 
 	if c != s.writer {
 		b.position = at
-		c.sampler.lastKeys = e.keys
+		c.sampler.last = *e
 		if c.sampler.taken < headSamples || len(c.sampler.head) == 0 { // the cluster checks where each batch begins
-			c.sampler.addToHead(schema.key, at, e.keys)
+			c.sampler.addToHead(schema, at, e)
 		}
 	}
 	limit := s.batchRows
@@ -243,7 +243,7 @@ func (s *sender[K]) seal(c *chain[K]) {
 		s.written++
 		b.position = Offset(s.written)
 	} else {
-		b.head, b.tail = c.sampler.endBatch(s.cluster.schema.key)
+		b.head, b.tail = c.sampler.endBatch(s.cluster.schema)
 	}
 	if len(b.keys) >= s.batchRows {
 		clear(b.index)

@@ -180,7 +180,7 @@ func (s *sender[K]) addFrom(ctx context.Context, name string, at Position, fill 
 
 // sample returns that of the event that is being added. s.mu must be held.
 func (s *sender[K]) sample(at Position) eventSample {
-	return eventSample{position: at, hash: hashKeys(s.cluster.schema.key, s.event.keys)}
+	return eventSample{position: at, hash: s.event.hash(s.cluster.schema)}
 }
 
 // sendSupplement gives the cluster the samples that it lacks.

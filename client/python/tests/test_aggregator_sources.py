@@ -4,8 +4,10 @@ import asyncio
 import json
 import os
 import threading
+import re
 import unittest
 from datetime import date, datetime
+from decimal import Decimal
 from typing import Any, Callable, Dict, Iterable, List, Optional, Tuple
 from unittest import mock
 from uuid import UUID
@@ -42,6 +44,10 @@ def key_of(case: Any) -> Any:
     return KEY_TYPES[kind](value)
 
 
+def without_sums(samples: bytes) -> str:
+    return re.sub("[0-9a-f]{8}(,|$)", r"\1", samples.decode())
+
+
 def lines(key: str, *numbers: int) -> Events:
     return [(number, key) for number in range(*numbers)]
 
@@ -50,7 +56,7 @@ class SharedCasesTest(unittest.TestCase):
     """The Go client has the same cases."""
 
     def reader(self, position: Optional[str], head: str = "", tail: str = "") -> Reader:
-        self.registry = mock.Mock(aggregator="views", **{"report_difference.return_value": None})
+        self.registry = mock.Mock(aggregator="views", fields={"n": "sum"}, **{"report_difference.return_value": None})
         entry = Entry(b"log", (position or "").encode(), parse_samples(head.encode()), parse_samples(tail.encode()))
         return Reader(self.registry, block, sender.Chain("SOURCE", entry.name, entry.cell, entry.order), entry)
 
@@ -58,7 +64,14 @@ class SharedCasesTest(unittest.TestCase):
         for case in CASES["hashes"]:
             keys = list(map(key_of, case["keys"]))
             self.assertEqual([cells.encode(key).hex() for key in keys], case["cells"])
-            self.assertEqual(hash_of(tuple((key, (1,)) for key in keys)).decode(), case["hash"], keys)
+            self.assertEqual(hash_of(tuple((key, (1,)) for key in keys), {"n": "max"}).decode(), case["hash"], keys)
+
+    def test_sums(self) -> None:
+        fields = {"price": "sum", "slowest": "max", "seconds": "sum", "bytes": "sum", "n": "sum"}
+        for case in CASES["sums"]:
+            rows = [(key, {**values, "price": Decimal(values.get("price", 0))}) for key, values in case["rows"]]
+            event = tuple((key, tuple(map(values.get, fields))) for key, values in rows)
+            self.assertEqual(hash_of(event, fields).decode(), case["hash"], case)
 
     def test_readers(self) -> None:
         for case in CASES["readers"]:
@@ -73,7 +86,7 @@ class SharedCasesTest(unittest.TestCase):
                     break
                 reader.last = reader.chain, order, 0, rows
             self.assertEqual(refused, case["refused"], case["name"])
-            sent = [[format_samples(each.head).decode(), each.tail.decode()]
+            sent = [[without_sums(format_samples(each.head)), without_sums(each.tail)]
                     for (_, each), _ in self.registry.supplement.call_args_list]
             self.assertEqual(sent, [case["supplement"]] if "supplement" in case else [], case["name"])
 
@@ -103,7 +116,8 @@ class SourceCase(AggregatorCase):
 class SamplesTest(SourceCase):
     def test_cluster_gets_the_first_events_and_the_last_however_they_are_batched(self) -> None:
         def sample(position: int) -> bytes:
-            return b"%d:%b" % (position, hash_of(((f"k{position}", ()),)))
+            event = ((f"k{position}", (1,)),) * (2 if position % 5 == 2 else 1)
+            return b"%d:%b" % (position, hash_of(event, {"n": "sum"}))
         for source, rows, flushes in ("a", 100, ()), ("b", 3, ()), ("c", 100, (0, 4, 9)):
             with mock.patch.object(sender, "BATCH_ROWS", rows), self.adder() as views:
                 for i in range(12):
@@ -116,6 +130,15 @@ class SamplesTest(SourceCase):
                         views.flush()
             self.assertEqual(self.client.execute("AGG.SOURCES", self.name, source),
                              [[source.encode(), b"11", b",".join(map(sample, range(8))), sample(11)]])
+
+    def test_source_that_starts_again_with_the_same_keys_and_other_sums_is_refused(self) -> None:
+        def count(sales: int) -> None:
+            with self.storer() as views:
+                for shop in range(20):
+                    views.add(f"shop {shop}", {"n": sales}, source="log", position=shop)
+        count(3)
+        count(3)
+        self.assertRaisesRegex(phonond.MismatchError, "has started again", count, 4)
 
     def test_list_has_all_sources_of_the_cluster(self) -> None:
         with self.adder() as views:

@@ -29,16 +29,20 @@ func Skips(counted, next string) bool {
 // HeadSamples is how many of a source's first events its fingerprint has.
 const HeadSamples = 8
 
-// Sample is "position:hash", where hash is the client's hash of that event's keys.
+// Sample is "position:hash", where hash is the client's hash of that event: eight digits for its keys, and optionally
+// eight for its sums, which only clients compare.
 type Sample string
 
-var sampleForm = regexp.MustCompile(`^(-?\d{1,19}|\d{1,20}-\d{1,20}):[0-9a-f]{8}$`)
+var sampleForm = regexp.MustCompile(`^(-?\d{1,19}|\d{1,20}-\d{1,20}):([0-9a-f]{8}){1,2}$`)
 
 // Position returns that of the sampled event.
 func (s Sample) Position() string {
 	position, _, _ := strings.Cut(string(s), ":")
 	return position
 }
+
+// keys returns the sample without the digits for the sums.
+func (s Sample) keys() Sample { return s[:min(len(s), len(s.Position())+len(":00000000"))] }
 
 // Fingerprint lets a reader tell a source from another that has the same name and positions.
 type Fingerprint struct {
@@ -126,7 +130,7 @@ func (f Fingerprint) Supplemented(reread Fingerprint) Fingerprint {
 // Contradicts reports whether the two sources have different keys at some position.
 func (f Fingerprint) Contradicts(other Fingerprint) bool {
 	for _, s := range append(slices.Clip(f.Head), f.Tail) {
-		differs := func(o Sample) bool { return o != s && o.Position() == s.Position() }
+		differs := func(o Sample) bool { return o.keys() != s.keys() && o.Position() == s.Position() }
 		if slices.ContainsFunc(other.Head, differs) || differs(other.Tail) {
 			return true
 		}
@@ -137,8 +141,9 @@ func (f Fingerprint) Contradicts(other Fingerprint) bool {
 // SharesKeys reports whether the two sources have the same keys at some position. An event without keys does not count.
 func (f Fingerprint) SharesKeys(other Fingerprint) bool {
 	return slices.ContainsFunc(append(slices.Clip(f.Head), f.Tail), func(s Sample) bool {
-		hasKeys := s != "" && !strings.HasSuffix(string(s), ":00000000")
-		return hasKeys && (s == other.Tail || slices.Contains(other.Head, s))
+		hasKeys := s != "" && !strings.HasSuffix(string(s.keys()), ":00000000")
+		same := func(o Sample) bool { return o.keys() == s.keys() }
+		return hasKeys && (same(other.Tail) || slices.ContainsFunc(other.Head, same))
 	})
 }
 

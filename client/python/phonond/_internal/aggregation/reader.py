@@ -13,7 +13,7 @@ from .cluster import is_reply
 from .positions import position_of
 from .registry import Entry, Registry
 from .rows import MAX_INTEGER, Rows
-from .samples import Comparison, Supplement
+from .samples import Comparison, Supplement, hash_of
 from .sender import GROUP_ADVICE, Chain, Event, rows_of, source_limit_error
 
 logger = logging.getLogger("phonond")
@@ -85,7 +85,8 @@ class Reader:
         self._compared = entry is not None  # whether the comparison has the cluster's samples
         self._comparison = Comparison(entry.head, entry.tail) if entry else Comparison([], [])
         counted = entry.order if entry else None
-        self._supplement = Supplement(counted, entry.head) if entry and counted is not None else None
+        fields = self._registry.fields
+        self._supplement = Supplement(counted, entry.head, fields) if entry and counted is not None else None
 
     def is_new(self, order: int, rows: Rows) -> bool:
         """Checks an event, and returns whether it is not counted yet."""
@@ -108,7 +109,7 @@ class Reader:
         if self.last is None:
             self._check_loss(order, rows)
             self._check_first(order)
-        if order >= self._comparison.next and not self._comparison.agrees(order, rows):
+        if order >= self._comparison.next and not self._comparison.agrees(order, hash_of(rows, self._registry.fields)):
             self._refuse_other_source(order)
         if self._supplement is not None and self._supplement.is_complete_with(order, rows):
             self._blocking(partial(self._send, self._supplement))

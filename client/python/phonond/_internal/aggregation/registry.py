@@ -37,6 +37,7 @@ class Registry:
 
     def __init__(self, cluster: Cluster, verdicts: Callable[[], Verdicts]) -> None:
         self.aggregator = cluster.schema.name
+        self.fields = cluster.schema.fields
         self._cluster = cluster
         self._verdicts = verdicts
 

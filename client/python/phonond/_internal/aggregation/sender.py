@@ -130,11 +130,6 @@ def source_limit_error(aggregator: str, source: bytes, reply: Exception) -> Conf
     return error
 
 
-def _sample(chain: Chain, batch: Batch, event: Event) -> None:
-    chain.unsampled -= 1
-    batch.head.append(Sample(event[1], hash_of(rows_of(event))))
-
-
 def _new_writer() -> Chain:
     return Chain("WRITER", uuid.uuid4().hex.encode(), order=0)
 
@@ -273,7 +268,7 @@ class Sender:
                     chain.order = order
                     batch.last = event
                     if chain.unsampled:
-                        _sample(chain, batch, event)
+                        self._sample(chain, batch, event)
                 if grown and (batch.open_rows() >= self.batch_rows or batch.size >= BATCH_BYTES):
                     self._seal(chain)
 
@@ -320,7 +315,7 @@ class Sender:
         chain.order = last
         batch.last = newest
         if newest and chain.unsampled:
-            _sample(chain, batch, newest)
+            self._sample(chain, batch, newest)
         self._rows += len(counts) - before
         if batch.open_rows() >= self.batch_rows:
             self._seal(chain)
@@ -333,6 +328,13 @@ class Sender:
             chain.unsampled = chain.unsampled or 1
         return chain.open
 
+    def _sample(self, chain: Chain, batch: Batch, event: Event) -> None:
+        chain.unsampled -= 1
+        batch.head.append(Sample(event[1], self._hash_of(event)))
+
+    def _hash_of(self, event: Event) -> bytes:
+        return hash_of(rows_of(event), self._cluster.schema.fields)
+
     def _seal(self, chain: Chain) -> None:
         batch, chain.open = chain.open, None
         assert batch is not None and chain.order is not None
@@ -343,7 +345,7 @@ class Sender:
         batch.count = len(keys)
         batch.cells = self._cluster.schema.to_cells(keys, rows)
         if batch.last is not None:
-            batch.samples = "SAMPLES", format_samples(batch.head), hash_of(rows_of(batch.last))
+            batch.samples = "SAMPLES", format_samples(batch.head), self._hash_of(batch.last)
         batch.last = None
         batch.rows = {}
         batch.overflowed = []
