@@ -58,8 +58,8 @@ const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
 
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
-// its error. write must neither commit nor roll back: its record then becomes a dead letter, because the guard cannot
-// tell what is stored of it.
+// its error. write must neither commit nor roll back. If it succeeds after that, its record becomes a dead letter:
+// the guard cannot tell what is stored.
 //
 // If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing and
 // returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a

@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import inspect
 import sys
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import chain, compress
 from typing import (
     Any, Awaitable, Callable, Dict, Generator, Iterable, Iterator, List, Mapping, NamedTuple, Tuple, TypeVar)
@@ -91,7 +91,7 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     """Calls write(cursor, update) for each record that is not stored yet, and commits. After an error it rolls back.
 
     Call it from execute_batch, or from execute with [self], and let its exceptions propagate. write must neither commit
-    nor roll back: its record then becomes a dead letter, because the guard cannot tell what is stored of it.
+    nor roll back. If it returns after that, its record becomes a dead letter: the guard cannot tell what is stored.
 
     If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing
     and raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore
@@ -103,10 +103,13 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
-    with _transaction(connection) as (dialect, raw, durability), ExitStack() as stack:
-        cursor, queries, commands = [stack.enter_context(closing(raw.cursor())) for _ in range(3)]
-        table = _Table(dialect, queries, commands, _call)
-        run_blocking(_store(table, durability, updates, lambda update: _call(write, cursor, update), _call))
+    async def write_one(update: U) -> None:
+        with closing(raw.cursor()) as cursor:  # unfetched rows would keep SQLite from releasing a savepoint
+            await _call(write, cursor, update)
+
+    with _transaction(connection) as (dialect, raw, durability):
+        with closing(raw.cursor()) as queries, closing(raw.cursor()) as commands:
+            run_blocking(_store(_Table(dialect, queries, commands, _call), durability, updates, write_one, _call))
 
 
 async def store_async(connection: Any, updates: Iterable[U], write: Callable[[Any, U], Awaitable[object]]) -> None:
@@ -114,15 +117,18 @@ async def store_async(connection: Any, updates: Iterable[U], write: Callable[[An
     dialect = _dialect(connection)
     durability = _durability(dialect, connection, _await)
 
+    async def write_one(update: U) -> None:
+        async with connection.cursor() as cursor:
+            await write(cursor, update)
+
     async def roll_back() -> None:
         await connection.rollback()
         await durability.restore()
 
     try:
         await durability.prepare()
-        async with connection.cursor() as cursor, connection.cursor() as queries, connection.cursor() as commands:
-            table = _Table(dialect, queries, commands, _await)
-            await _store(table, durability, updates, lambda update: write(cursor, update), threads.call)
+        async with connection.cursor() as queries, connection.cursor() as commands:
+            await _store(_Table(dialect, queries, commands, _await), durability, updates, write_one, threads.call)
         await connection.commit()
         await durability.after_commit()
         await durability.restore()

@@ -90,6 +90,18 @@ class GuardTest(Case):
             self.assertRaisesRegex(phonond.DeadLetterError, "bob is a dead letter: possibly stored", cache.expire_all)
             self.assertEqual(self.views(), {"ann": others, "bob": bob, "cat": others}, steps)
 
+    def test_write_need_not_fetch_its_rows(self):
+        def write(cursor, update):
+            return cursor.execute("INSERT INTO views VALUES (?, 1) RETURNING n", (update._id,))
+
+        async def store_async():
+            async with aiosqlite.connect(self.path) as db:
+                await sqlguard.store_async(db, [self.record("bob", 1)], write)
+        with self.connect() as db:
+            sqlguard.store(db, [self.record("ann", 1)], write)
+        asyncio.run(store_async())
+        self.assertEqual(self.views(), {"ann": 1, "bob": 1})
+
     def test_repeat_and_late_executor_are_skipped_silently(self):
         async def store_async(batch):
             async with aiosqlite.connect(self.path) as db:

@@ -69,6 +69,8 @@ class PostgresTest(Case):
         for pipeline in False, True:
             with psycopg.connect(**self.address) as connection, connection.pipeline() if pipeline else nullcontext():
                 self.check(f"pipeline mode: {pipeline}", connection)
+                with self.assertRaises(psycopg.DataError):
+                    sqlguard.store(connection, self.records("ann"), lambda cursor, _: cursor.execute("SELECT 1 / 0"))
         self.assertRaisesRegex(phonond.ConfigError, "autocommit", sqlguard.store, self.db, self.records("ann"), add)
 
     def use_a_write_that_ends_the_transaction(self) -> None:
