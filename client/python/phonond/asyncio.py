@@ -47,11 +47,13 @@ T = TypeVar("T")
 
 async def call(f: Callable[..., T], *args: Any, undo: Optional[Callable[[T], object]] = None) -> T:
     """Calls a function in a thread. If the task is cancelled meanwhile, the function still runs to completion, and undo
-    is called with its result. But a blocking pop that is still waiting ends, and takes nothing.
+    is called with its result. Without undo, a blocking pop that is still waiting ends, and takes nothing.
     """
+    if undo is not None:
+        return await threads.call(f, *args, undo=undo)
     cancellation = Cancellation()
     try:
-        return await threads.call(cancellation.run, f, *args, undo=undo)
+        return await threads.call(cancellation.run, f, *args)
     except asyncio.CancelledError:
         cancellation.request()
         raise

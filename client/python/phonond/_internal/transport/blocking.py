@@ -43,9 +43,9 @@ def duration(command: Sequence[Any]) -> float:
     return max(map(_timeout, timeouts), default=0.0) / (1 if known in _SECONDS else 1000)
 
 
-def takes_element(command: Sequence[Any]) -> bool:
-    """Whether a command waits for an element that no other client then gets."""
-    return name(command) in _SECONDS or name(command) == "XREADGROUP"
+def is_pop(command: Sequence[Any]) -> bool:
+    """Whether a command is a blocking pop. A node puts the element back if such a client leaves before its reply."""
+    return name(command) in ("BLMPOP", "BLPOP", "BRPOP", "BZMPOP", "BZPOPMAX", "BZPOPMIN")
 
 
 def _word(argument: Any) -> str:

@@ -95,7 +95,7 @@ class Link:
             self._connection.send_packed_command(packed, check_health=False)
             for i, command in enumerate(commands):
                 blocks = max(waits, blocking.duration(command))
-                if blocks and blocking.takes_element(command):
+                if blocks and blocking.is_pop(command):
                     with cancellation.reacting(self._hang_up):
                         self._await_reply(blocks, timeout)
                 else:
@@ -166,7 +166,7 @@ class Link:
             self._connection.disconnect()
 
     def _hang_up(self) -> None:
-        """Ends a wait, which would take an element for nobody. A reply that is on its way can still be read."""
+        """Ends a wait, which would take an element for nobody. The node then undoes a pop that it has not answered."""
         self._hung_up = True
         with suppress(OSError, TypeError):  # it is closed already
             socket.socket.shutdown(self._connection._sock, socket.SHUT_WR)  # that of SSLSocket would end the reading
