@@ -302,7 +302,7 @@ func (c *Cache[T]) replace(e *cached[T], update T) {
 		c.merging--
 	}
 	successor := c.insert(e.name, c.p.newReference(c.o.Prefix+e.name), update)
-	successor.previous = e
+	successor.previous, successor.listed = e, e.listed
 	c.acquireLater(successor)
 }
 
