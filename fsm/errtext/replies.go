@@ -173,7 +173,7 @@ var (
 	OtherEvents      = format(`MISMATCH the source %v is counted up to position %v, but this reader has other events at position %v than were counted: the source has started again, as a rotated file does, or its keys or sums depend on the time of reading. Read files with the aggregator's log reader, and resume other sources after their position. To count the source from its start, run "phononctl records forget %v %v"`, "MISMATCH")
 	Destination      = reply("ERR the destination must be table:NAME, store, or, without a guard, unguarded", "ERR")
 	Binding          = reply("ERR phonond_aggregators has a row with a negative db that is damaged, or was written by a later release", "ERR")
-	Samples          = format("ERR the samples must be at most %v of position:hash, separated by commas, and a hash of eight hexadecimal digits", "ERR")
+	Samples          = format("ERR the samples must be at most %v of position:hash, separated by commas, and a hash of 8 or 16 hexadecimal digits", "ERR")
 	TooManyDeferred  = format("ERR too many deferred rows (limit %v MiB); all rows wait until the table is mended", "ERR")
 	Lineage          = reply("ERR the call does not name its cluster", "ERR")
 	NotAggregator    = reply("WRONGTYPE a resource with this name has references or records; give the aggregator another name", "WRONGTYPE")

@@ -98,12 +98,13 @@ class VersionsTest(EventsCase):
 
         add("clicks", 3, state=lambda update: {"clicks": update.clicks})
         add("merges", 1, merge=lambda update, other: setattr(update, "merges", update.merges + 1))
+        add("size", 1, __setstate__=lambda update, state: vars(update).update(doc=state["doc"], size=len(state["doc"])))
         add("_clicks", 3)
         add("messages", [3])
         views = property(lambda update: update.totals["views"], lambda update, n: update.totals.update(views=n))
         behind_a_field = add("totals", {"views": 3}, views=views, merge=add_up_views,
                              state=lambda update: {"views": update.views})
-        self.assertEqual((len(cache), behind_a_field.views), (5, 3))
+        self.assertEqual((len(cache), behind_a_field.views), (6, 3))
 
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])

@@ -6,7 +6,6 @@ The cluster stores the samples, so the Go client must agree. client/testdata/sam
 import math
 import struct
 import zlib
-from decimal import Decimal
 from typing import Iterable, List, Mapping, NamedTuple, Sequence
 
 from .cells import encode
@@ -27,7 +26,7 @@ def hash_of(rows: Rows, fields: Mapping[str, str]) -> bytes:
     if not sums:
         return keys
     values = [encode(key) + name + struct.pack(">d", number)
-              for key, row in rows for i, name in sums.items() if (number := float(Decimal(row[i] or 0)))]
+              for key, row in rows for i, name in sums.items() if (number := float(row[i] or 0))]
     return b"%b%04x%04x" % (keys, sum(map(zlib.crc32, sums.values())) % 2 ** 16, sum(map(zlib.crc32, values)) % 2 ** 16)
 
 

@@ -39,7 +39,8 @@ def _is_unstored(update: Record, attributes: State, name: str) -> bool:
 
     merged, stored = clone_with(_OURS)._join_stored(clone_with(_THEIRS)), clone_with(_OURS)
     stored.__setstate__(update.decode(merged._encoded())[1])
-    return _OURS + _THEIRS in _values(vars(merged)[name]) and _OURS + _THEIRS not in _values(vars(stored)[name])
+    # An attribute that loading a record changes is stored, or derived from what is.
+    return _OURS + _THEIRS in _values(vars(merged)[name]) and _OURS in _values(vars(stored)[name])
 
 
 def _values(value: Any) -> Iterable[Any]:
