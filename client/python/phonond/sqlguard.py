@@ -103,11 +103,11 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     :param connection: a connection of DB-API (as of psycopg or sqlite3), Django or SQLAlchemy, that nothing else uses
         meanwhile. The cursor is always DB-API's.
     """
-    async def write_one(update: U) -> None:
-        with closing(raw.cursor()) as cursor:  # unfetched rows would keep SQLite from releasing a savepoint
-            await _call(write, cursor, update)
-
     with _transaction(connection) as (dialect, raw, durability):
+        async def write_one(update: U) -> None:
+            with closing(raw.cursor()) as cursor:  # unfetched rows would keep SQLite from releasing a savepoint
+                await _call(write, cursor, update)
+
         with closing(raw.cursor()) as queries, closing(raw.cursor()) as commands:
             run_blocking(_store(_Table(dialect, queries, commands, _call), durability, updates, write_one, _call))
 
