@@ -563,10 +563,13 @@ func (r *backupHarness) goldenFiles() {
 	r.do("AUTH", "app", "pw")
 	r.do("AUTH", "default", backupPassword)
 	r.do("ACL", "DELUSER", "app")
-
-	// A restore in place has saved this one, of an empty cluster with the goal region.
-	r.ctl(exitOK, "", "backup", "verify", "v2-undo.backup")
 	r.do("FLUSHALL")
-	r.ctl(exitPartial, "phononctl survive region", "restore", "v2-undo.backup")
 	r.ctl(exitOK, "", "restore", "good")
+
+	// A restore in place has saved this one, of an empty cluster with the goal region. Restoring it changes the origin
+	// of a cluster, which the other cases rely on.
+	other := *r
+	other.start()
+	other.ctl(exitOK, "", "backup", "verify", "v2-undo.backup")
+	other.ctl(exitPartial, "phononctl survive region", "restore", "v2-undo.backup")
 }
