@@ -98,6 +98,9 @@ func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 	hasLosses := reply[1] > p.losses
 	mayHaveOrphans := time.Now().Before(p.orphansUntil)
 	p.mu.Unlock()
+	if !hasLosses {
+		p.confirm(sent) // a search for orphans that times out must not cost the session
+	}
 	if hasLosses || mayHaveOrphans {
 		if err := p.reconcile(conn, max(limit, time.Second)); err != nil {
 			return err

@@ -90,6 +90,8 @@ func (p *Process) reconcile(conn *dedicatedConn, limit time.Duration) error {
 	// The grants are noted before the cluster is asked. One acquired later could be missing from the reply, and would
 	// be taken for lost.
 	held := slices.Collect(maps.Keys(p.held))
+	// Likewise the owners: the reply may list what they release meanwhile, which for a flush is a whole cache.
+	earlier := maps.Clone(p.owners)
 	p.mu.Unlock()
 
 	id := p.ID()
@@ -119,7 +121,9 @@ func (p *Process) reconcile(conn *dedicatedConn, limit time.Duration) error {
 	}
 
 	for _, o := range session.Owns {
-		p.releaseOrphan(o)
+		if _, known := earlier[o.Owner]; !known {
+			p.releaseOrphan(o)
+		}
 	}
 	return nil
 }

@@ -7,9 +7,12 @@ import threading
 import time
 import unittest
 from importlib.util import find_spec
+from typing import Any
+from unittest import mock
 
 import phonond
 
+from .faults import CommandProxy
 from .harness import TIMEOUT, Case, Proxy, nodes, until
 
 
@@ -105,6 +108,34 @@ class SessionTest(Case):
         self.assertTrue(lock.lost)
         with process.lock(self.name, blocking_timeout=TIMEOUT):
             pass
+
+    def test_slow_search_for_orphans_does_not_cost_the_session(self) -> None:
+        proxy = CommandProxy(nodes()[0])
+        self.addCleanup(proxy.close)
+        proxy.unanswered.add(b"SESSION.INFO")
+        process = self.process(client=phonond.Client(proxy.address, db=1), ttl=2)
+        with process.lock(self.name) as lock:
+            process._session.check_orphans()
+            until(lambda: lock.lost or len(proxy.commands(b"SESSION.KEEPALIVE")) > 8, "two TTLs of keepalives")
+            self.assertFalse(lock.lost)
+        self.assertTrue(proxy.commands(b"SESSION.INFO"))
+
+    def test_search_releases_orphans_but_not_what_was_in_use_when_it_began(self) -> None:
+        process = self.process()
+        session = process._session
+        for owner in "flushed", "orphan":
+            self.client.execute("REF.ACQUIRE", self.name, owner, "SESSION", session.lease().id)
+        session.remember("flushed")
+        persist, released = session.client.persist, []
+
+        def flush_meanwhile(*args: Any, **options: Any) -> Any:
+            session.forget("flushed")
+            if args[0] == "REF.RELEASE":
+                released.append(args[2])
+            return persist(*args, **options)
+        with mock.patch.object(session.client, "persist", flush_meanwhile):
+            session._orphans._release_all(session.lease())
+        self.assertEqual(released, ["orphan"])
 
     def test_client_fails_over_from_a_hung_node_within_seconds(self):
         proxy = Proxy(nodes()[0])

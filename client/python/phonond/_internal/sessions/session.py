@@ -9,7 +9,7 @@ import os
 import threading
 import uuid
 import weakref
-from typing import Any, Callable, Dict, List, Optional, Protocol, Sequence, Set, Tuple, TypeVar
+from typing import Any, Callable, List, Optional, Protocol, Sequence, Set, Tuple, TypeVar
 
 import redis
 
@@ -21,6 +21,7 @@ from ..transport import replies
 from ..transport.link import Command, Link
 from ..transport.pool import FIRST_PAUSE, LONGEST_PAUSE, Pool
 from .lease import Held, Lease
+from .orphans import Orphans, grants
 from .subscription import Subscription
 
 logger = logging.getLogger("phonond")
@@ -37,10 +38,6 @@ SHORTEST_WAIT = 0.25
 
 # The keepalive thread checks for work at least this often, in seconds.
 POLL_INTERVAL = 0.5
-
-# How long to check for orphaned grants after a request with an unknown outcome, in seconds. An orphan is held by the
-# session but unknown to this process: a node that was paused may apply the request late.
-ORPHAN_CHECK_TIME = 600.0
 
 # Timeout of SESSION.CLOSE in Session.close, in seconds.
 CLOSE_TIME = 5.0
@@ -80,7 +77,7 @@ class Session:
         self._held: Set[Held] = set()
         self._multiple: "weakref.WeakSet[Held]" = weakref.WeakSet()  # the grants of several keys
         self._owners: Set[str] = set()  # the owner names with held or pending acquisitions
-        self._orphans_until = 0.0  # check for orphaned grants until this time
+        self._orphans = Orphans(self.client, self._owners)
 
     def _forked(self) -> None:
         lease = self._lease
@@ -237,7 +234,7 @@ class Session:
 
     def check_orphans(self) -> None:
         """Starts checking for orphaned grants. Call it when the outcome of an acquire or release is unknown."""
-        self._orphans_until = now() + ORPHAN_CHECK_TIME
+        self._orphans.suspect()
         self._wake = True
 
     def close(self) -> None:
@@ -341,13 +338,13 @@ class Session:
         return min(lease.left(), max(self.ttl / KEEPALIVES_PER_TTL / 2, SHORTEST_WAIT))
 
     def _keepalive(self, lease: Lease, link: Link) -> None:
-        """Sends one keepalive, and reconciles if the cluster reports new losses or there may be orphans."""
+        """Sends one keepalive. If the cluster reports new losses, the reply counts only once they are known."""
         sent = now()
         try:
             reply = link.call("SESSION.KEEPALIVE", lease.id, within=self._request_timeout(lease))
             losses = replies.numbers(reply)[1]
-            if losses > lease.losses or now() < self._orphans_until:
-                self._reconcile(lease, link)
+            if losses > lease.losses:
+                self._find_losses(lease, link)
         except redis.ResponseError as error:
             if not str(error).startswith("NOSESSION"):
                 raise
@@ -355,25 +352,19 @@ class Session:
             return
         lease.losses = losses
         lease.renewed(sent)
+        self._orphans.search(lease)
 
-    def _reconcile(self, lease: Lease, link: Link) -> None:
-        """Compares SESSION.INFO with local state: reports lost grants and releases orphaned ones."""
+    def _find_losses(self, lease: Lease, link: Link) -> None:
+        """Reports the grants that SESSION.INFO no longer lists."""
         with self._mu:
             held = [each for each in self._held if each.lease is lease and each.token is not None]
-        info = replies.mapping(link.call("SESSION.INFO", lease.id, within=lease.left()))
-        owns = [replies.mapping(each) for each in info.get("owns") or []]
+        owns = grants(link.call("SESSION.INFO", lease.id, within=lease.left()))
         there = {(replies.text(each["key"]), int(each["token"])) for each in owns}
         for each in held:
             missing = [key for key in each.keys if (key, each.token) not in there]
             if missing and self.drop(each):
                 each.lose(LostError(f"{missing[0]} was revoked"))
                 self._notify_lost([each])
-
-        for other in owns:
-            with self._mu:
-                known = replies.text(other["owner"]) in self._owners
-            if not known:
-                _release_orphan(link, other)
 
     def _handle_expiry(self, lease: Lease) -> None:
         """Reports everything held under an expired lease as lost."""
@@ -387,6 +378,8 @@ class Session:
         if isinstance(error, ClosedError):
             return
 
+        if not lost and self._owners:  # such as claims, whose records may now be stored twice
+            logger.warning("lost session %s: %s", lease.id, error)
         self._notify_lost(lost)
         if any(each.delayed for each in lost):
             return  # closing the session would count as a release, which has no delay
@@ -432,27 +425,3 @@ def _start(name: str, f: Callable[..., object], *args: Any) -> None:
     except RuntimeError as error:  # Python 3.12 cannot start threads in atexit, where a flush may need a new lease
         if "shutdown" not in str(error):
             raise
-
-
-def _release_orphan(link: Link, orphan: Dict[str, Any]) -> None:
-    """Releases something that the session holds but this process does not track."""
-    key = replies.text(orphan["key"])
-    owner = replies.text(orphan["owner"])
-    token = int(orphan["token"])
-    kind = replies.text(orphan["mode"])
-    if kind == "semaphore":
-        link.call("SEM.RELEASE", key, token)
-    elif kind == "references":
-        resource = _resource(key, ".nodelist")
-        reply = link.call("REF.RELEASE", resource, owner)
-        if reply is not None and reply[4] is not None:
-            link.call("REF.YIELD", resource, reply[4])
-    elif kind == "completions":
-        link.call("REF.YIELD", _resource(key, ".completions"), token)
-    else:
-        link.call("LOCK.RELEASE", key, token)
-
-
-def _resource(key: str, suffix: str) -> str:
-    """Extracts the resource name from a key of the form phonon_<resource><suffix>."""
-    return key[len("phonon_"):-len(suffix)]

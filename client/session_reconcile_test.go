@@ -1,0 +1,31 @@
+package client
+
+import (
+	"testing"
+	"time"
+
+	"phonond/client/clienttest"
+)
+
+// SESSION.INFO takes long for the references of a large cache.
+func TestSlowSearchForOrphansDoesNotCostTheSession(t *testing.T) {
+	t.Parallel()
+	node := clienttest.Start(t, map[string]any{
+		"SESSION.OPEN":      "session",
+		"SESSION.KEEPALIVE": []any{60000, 0},
+		"SESSION.CLOSE":     1,
+		"SESSION.INFO":      clienttest.Never{},
+	})
+	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: time.Minute})
+	validUntil := func() time.Time {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.validUntil
+	}
+	before := validUntil()
+	p.scheduleOrphanScan()
+	received(t, node, "SESSION.INFO")
+	if !validUntil().After(before) {
+		t.Errorf("the keepalive has not extended the session; the node has received %q", node.Received())
+	}
+}
