@@ -3,8 +3,8 @@
 import asyncio
 import json
 import os
-import threading
 import re
+import threading
 import unittest
 from datetime import date, datetime
 from decimal import Decimal

@@ -1,7 +1,7 @@
 """Tests that merges end and records stay few, despite rivals, size limits and outages of the database."""
 
 import threading
-from typing import Any
+from typing import Any, List, Tuple
 from unittest import mock
 
 import phonond
@@ -13,6 +13,15 @@ from .harness import TIMEOUT, until
 
 
 class ProgressTest(EventsCase):
+    def merge_during_outage(self, processes: List[phonond.Process], times: int) -> Tuple[Any, threading.Event]:
+        """Merges updates of a class whose execute fails. Returns the class, and the event that ends the outage."""
+        recovered, cache = threading.Event(), phonond.LruCache()
+        kind = self.kind(execute=lambda update: Events.execute(update) if recovered.is_set() else 1 / 0)
+        for i in range(times):
+            cache.set("x", self.event(processes[i % len(processes)], kind=kind))
+            cache.merge_all()
+        return kind, recovered
+
     @mock.patch.object(merging, "CONFLICT_TIME", 0)
     def test_update_that_loses_every_race_starts_a_record_of_its_own(self) -> None:
         near, rivals = self.process(), []
@@ -38,15 +47,11 @@ class ProgressTest(EventsCase):
         self.assertEqual(sorted(map(list, self.docs())), [["a"], ["b"], ["c"]])
 
     def test_flushes_during_an_outage_coalesce(self) -> None:
-        down = [True]
-        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
-        processes, cache = [self.process(), self.process()], phonond.LruCache()
-        for i in range(100):
-            cache.set("x", self.event(processes[i % 2], kind=kind))
-            cache.merge_all()
+        processes = [self.process(), self.process()]
+        _, recovered = self.merge_during_outage(processes, 100)
         self.assertEqual(len(self.records()), 2)
         self.assertLessEqual(sum(len(each._scheduler.jobs()) for each in processes), 3)
-        down.clear()
+        recovered.set()
         self.client.execute("REF.RETRY", self.resource(), self.records()[0]["generation"])
         until(lambda: not self.records(), "the records")
         self.assertEqual(self.docs(), [{"n": 1}, {"n": 99}])
@@ -65,24 +70,16 @@ class ProgressTest(EventsCase):
         self.assertEqual(self.docs(), [{"last": 0}, {"last": 4}])
 
     def test_flush_of_a_coalesced_update_waits_for_it_and_reports_its_failure(self) -> None:
-        down = [True]
-        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
-        process, cache = self.process(), phonond.LruCache()
-        for _ in range(3):
-            cache.set("x", self.event(process, kind=kind))
-            cache.merge_all()
+        process = self.process()
+        kind, recovered = self.merge_during_outage([process], 3)
         self.assertRaises(ZeroDivisionError, self.event(process, kind=kind).end_session)
-        down.clear()
+        recovered.set()
         self.event(process, kind=kind).end_session()
         self.assertEqual(self.docs(), [{"n": 1}, {"n": 4}])
 
     def test_background_thread_leaves_the_next_attempt_to_a_flush(self) -> None:
-        down = [True]
-        kind = self.kind(execute=lambda update: 1 / 0 if down else Events.execute(update))
-        process, cache = self.process(), phonond.LruCache()
-        for _ in range(2):
-            cache.set("x", self.event(process, kind=kind))
-            cache.merge_all()
+        process = self.process()
+        kind, recovered = self.merge_during_outage([process], 2)
         until(lambda: any(job.failures for job in process._scheduler.jobs()), "the first failure")
 
         # The flush ends the same generation as the cache's second job, and is slower than the background thread.
@@ -91,7 +88,7 @@ class ProgressTest(EventsCase):
         with mock.patch.object(Signal, "wait", lambda signal, seconds: wait(
                 signal, seconds + 0.5 * (threading.current_thread() is flusher))):
             self.assertRaises(ZeroDivisionError, self.event(process, kind=kind).end_session)
-        down.clear()
+        recovered.set()
 
     def test_cache_learns_of_a_dead_letter_that_another_flush_has_met(self) -> None:
         failure, errors = [RuntimeError()], []
