@@ -10,7 +10,7 @@ from typing import (
     Any, Collection, Dict, Iterable, List, Optional, Protocol, Sequence, Tuple, Type, TypeVar, Union, cast)
 
 from ._internal.jobs.job import EXECUTE_TIMEOUT, Handler
-from ._internal.records import attributes, documents, payloads, pickles, records, subtraction, totals
+from ._internal.records import attributes, documents, payloads, pickles, records, subtraction, unstored
 from ._internal.records.kinds import BATCH_SIZE, Kind
 from ._internal.runtime import forks
 from ._internal.runtime.claims import Claim
@@ -339,11 +339,11 @@ class Update:
         kind = self._kind()
         if kind.fields is None:
             fields = payloads.field_names(self)
-            kind.unstored_total = self._unstored_total(fields)
+            kind.unstored = self._unstored_attribute(fields)
             kind.fields = fields or None  # last, because other threads then skip the check
-        if kind.unstored_total is not None:
+        if kind.unstored is not None:
             raise ConfigError(
-                f"{type(self).__name__}.merge adds up {kind.unstored_total}, which the record lacks, so other workers' "
+                f"{type(self).__name__}.merge combines {kind.unstored}, which the record lacks, so other workers' "
                 "shares would be lost: keep it in doc, or return it from state(). If it concerns only this worker, "
                 "begin its name with an underscore")
         if classes is not None:
@@ -352,14 +352,15 @@ class Update:
             custom = resource.startswith(records.PREFIX) and not resource.startswith(prefix)
             classes.add(kind, records.PREFIX if custom else prefix)
 
-    def _unstored_total(self, fields: Collection[str]) -> Optional[str]:
-        """Returns an attribute that merge adds up, although the record lacks it."""
-        own = {name: value for name, value in vars(self).items() if name == "doc" or name not in _INTERNAL}
+    def _unstored_attribute(self, fields: Collection[str]) -> Optional[str]:
+        """Returns an attribute that merge combines, although the record lacks it."""
+        own = self._own_attributes()
         names = [name for name in own if name != "doc" and name not in fields and not name.startswith("_")]
-        # A trial must not reach objects that the copies would share, such as a message that merge acknowledges.
-        if not names or self._writes_itself() or self._kind().merges_in_loop or not attributes.is_plain(own):
+        if not names or self._writes_itself() or self._kind().merges_in_loop:
             return None
-        return totals.find_unstored(self, own, names)
+        # A trial must not reach objects that the copies would share, such as a message that merge acknowledges.
+        plain = self._plain_attributes()
+        return unstored.find(self, {**dict.fromkeys(own), **plain}, [name for name in names if name in plain])
 
     def _prefix(self) -> str:
         """Returns the key prefix of the collection's records."""
@@ -495,10 +496,13 @@ class Update:
         clone.__setstate__(state)
         return clone
 
+    def _own_attributes(self) -> Dict[str, Any]:
+        """Returns the attributes that may hold the change."""
+        return {name: value for name, value in vars(self).items() if name == "doc" or name not in _INTERNAL}
+
     def _plain_attributes(self) -> Dict[str, Any]:
-        """Returns a copy of the attributes that may hold the change, if the class's cache method writes the record."""
-        return {name: copy.deepcopy(value) for name, value in vars(self).items()
-                if (name == "doc" or name not in _INTERNAL) and attributes.is_plain(value)}
+        """Returns a copy of those that are plain data."""
+        return {name: copy.deepcopy(each) for name, each in self._own_attributes().items() if attributes.is_plain(each)}
 
     def _clone_with(self: T, state: Dict[str, Any], missing: Collection[str] = ()) -> T:
         """Returns a copy of this object with the attributes of a record.

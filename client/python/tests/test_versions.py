@@ -1,7 +1,12 @@
 """Tests that records survive other versions of a class, and those of other classes."""
 
+import itertools
 import json
+import math
+import operator
+import threading
 from collections import Counter
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Dict, List
 from unittest import mock
@@ -79,32 +84,46 @@ class VersionsTest(EventsCase):
         self.assertRaisesRegex(phonond.PendingError, "'clicks'.*retired_fields", old.end_session)
         self.assertEqual(until(lambda: self.rows, "the takeover"), [{"n": 2, "clicks": 5}])
 
-    def test_total_that_the_record_lacks_is_refused(self) -> None:
-        def add(name: str, value: Any, **methods: Any) -> Any:
-            def merge(update: Any, other: Any) -> None:
-                setattr(update, name, getattr(update, name) + getattr(other, name))
-            update = self.event(process, kind=self.kind(**{"merge": merge, **methods}), _id=len(cache))
-            setattr(update, name, value)
-            cache.set(len(cache), update)
-            return update
+    def set_with(self, name: str, value: Any, combine: Any = operator.add, **methods: Any) -> Any:
+        """Caches an update of a new class, whose merge combines an attribute."""
+        def merge(update: Any, other: Any) -> None:
+            setattr(update, name, combine(getattr(update, name), getattr(other, name)))
+        kind = self.kind(**{"merge": merge, **methods})
+        update = self.event(self.process(), kind=kind, _id=kind.phonond_type)
+        update.connection = threading.Lock()  # cannot be copied
+        setattr(update, name, value)
+        phonond.LruCache().set(update._id, update)
+        return update
 
+    def test_merged_attribute_that_the_record_lacks_is_refused(self) -> None:
+        for combine, values in (
+            (operator.add, [3, 0, 0.5, Counter(home=1), Counter(), ["home"], [], (), timedelta()]),
+            (operator.or_, [{"home"}, set(), False, {"home": [1]}]),
+            (max, [3, "2026-01-01", date(2024, 2, 29)]),
+            (min, [math.inf, datetime.max]),
+            (lambda ours, theirs: theirs, [None]),
+        ):
+            for value in values:
+                with self.subTest(value=value):
+                    self.assertRaisesRegex(phonond.ConfigError, "combines seen", self.set_with, "seen", value, combine)
+
+    def test_attribute_that_is_stored_or_the_workers_own_is_accepted(self) -> None:
         def add_up_views(update: Any, other: Any) -> None:
             update.views += other.views
 
-        process, cache = self.process(), phonond.LruCache()
-        for value in 3, 0, 0.5, Counter(home=1), Counter():
-            self.assertRaisesRegex(phonond.ConfigError, "adds up clicks", add, "clicks", value)
-        self.assertEqual(len(cache), 0)
-
-        add("clicks", 3, state=lambda update: {"clicks": update.clicks})
-        add("merges", 1, merge=lambda update, other: setattr(update, "merges", update.merges + 1))
-        add("size", 1, __setstate__=lambda update, state: vars(update).update(doc=state["doc"], size=len(state["doc"])))
-        add("_clicks", 3)
-        add("messages", [3])
+        clock = itertools.count()
+        self.set_with("clicks", 3, state=lambda update: {"clicks": update.clicks})
+        self.set_with("merges", 1, lambda ours, theirs: ours + 1)
+        self.set_with("merged_at", 0, lambda ours, theirs: next(clock))
+        self.set_with("size", 1, __setstate__=lambda update, state: vars(update).update(state, size=len(state["doc"])))
+        self.set_with("empty", False, operator.and_, __setstate__=lambda update, state: vars(update).update(
+            state, empty=not state["doc"]))
+        self.set_with("_offsets", [3])
+        self.set_with("messages", [object()])
         views = property(lambda update: update.totals["views"], lambda update, n: update.totals.update(views=n))
-        behind_a_field = add("totals", {"views": 3}, views=views, merge=add_up_views,
-                             state=lambda update: {"views": update.views})
-        self.assertEqual((len(cache), behind_a_field.views), (6, 3))
+        behind_a_field = self.set_with("totals", {"views": 3}, views=views, merge=add_up_views,
+                                       state=lambda update: {"views": update.views})
+        self.assertEqual(behind_a_field.views, 3)
 
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])
