@@ -31,6 +31,7 @@ from ._internal.aggregation.table.layout import parse_options
 from ._internal.aggregation.table.totals import Totals
 from ._internal.aggregation.verdicts import Verdicts
 from ._internal.runtime import forks
+from ._internal.runtime.background import require_threads
 from ._internal.runtime.clock import now
 from ._internal.runtime.coroutines import Loop
 from ._internal.sessions import exits
@@ -150,6 +151,7 @@ class Aggregator(Generic[V]):
             if not isinstance(seconds, (int, float)) or not 0 < seconds < 10 ** 9:
                 raise ConfigError(f"{option} must be a positive number of seconds, not {seconds!r}")
 
+        require_threads()
         self.name = name
         self.client = connections._resolve(client)
         self.client._pool.require_database("an aggregator")

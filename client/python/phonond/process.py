@@ -9,6 +9,7 @@ from . import connections
 from ._internal.jobs.scheduler import Scheduler
 from ._internal.records.kinds import Kind
 from ._internal.records.records import Classes
+from ._internal.runtime.background import require_threads
 from ._internal.sessions import exits
 from ._internal.sessions.grant import name_of
 from ._internal.sessions.session import DEFAULT_TTL, LONGEST_TTL, SHORTEST_TTL, Session
@@ -75,6 +76,7 @@ class Process:
         on_jeopardy: Optional[Callable[[bool], object]] = None, heartbeat_interval: Optional[float] = None,
         recover_failed_processes: bool = True, process_ttl: float = 900, session_length: float = 900, **options: Any,
     ) -> None:
+        require_threads()
         if host or hosts:
             options["host"] = host or hosts
         if isinstance(client, (int, float)):  # phonon's Process(process_ttl)

@@ -109,6 +109,16 @@ class ServersTest(Case):
     def test_uwsgi_with_lazy_apps(self) -> None:
         self.uwsgi("--lazy-apps")
 
+    def test_uwsgi_without_threads_is_refused(self) -> None:
+        for call in "Process()", "Aggregator('views', {'n': 'sum'})":
+            self.log.write_text("")
+            server = self.start("uwsgi", "--plugin", "python3", "--socket", self.store / "socket", "--need-app",
+                                "--eval", f"import phonond; phonond.configure({self.url!r}); phonond.{call}")
+            server.wait(TIMEOUT)
+            if "threads support enabled" in self.log.read_text():
+                self.skipTest("this release of uWSGI has threads by default")
+            self.assertRegex(self.log.read_text(), "ConfigError: .*enable-threads")
+
     def test_celery_prefork(self) -> None:
         worker = self.start(sys.executable, "-m", "celery", "-A", "served", "worker", "-c", 2, "--without-mingle",
                             "--without-gossip", env={"BROKER": self.url})

@@ -2,9 +2,12 @@
 
 import logging
 import os
+import sys
 import threading
 from contextlib import suppress
 from typing import Callable, Optional
+
+from ...exceptions import ConfigError
 
 logger = logging.getLogger("phonond")
 
@@ -26,6 +29,13 @@ class Signal:
 
     def wait(self, seconds: float) -> bool:
         return self._gate.acquire(timeout=max(seconds, 0))
+
+
+def require_threads() -> None:
+    """Refuses a uWSGI that keeps the GIL between requests, as it does by default before 2.0.27."""
+    if not getattr(sys.modules.get("uwsgi"), "has_threads", True):
+        raise ConfigError("uWSGI runs no threads between requests, so an idle worker would neither flush nor keep its "
+                          "session: set its option enable-threads")
 
 
 def start_thread(name: str, run: Callable[[], None]) -> bool:
