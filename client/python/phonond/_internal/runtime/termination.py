@@ -6,6 +6,7 @@ blocked in a C library, where Python runs no handler.
 """
 
 import ctypes
+import importlib
 import logging
 import os
 import signal
@@ -42,6 +43,18 @@ STATUS = 128 + signal.SIGTERM
 _get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
 _set_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)(("PyOS_setsig", ctypes.pythonapi))
 
+# The C part of the module signal, which passes handlers as they are, where that module converts integers.
+_signal = importlib.import_module("_signal")
+
+
+class _HiddenHandler(int):
+    """A handler that the module signal reports as SIG_DFL, because it is the integer 0."""
+
+    handle: Callable[[int, Optional[FrameType]], None]
+
+    def __call__(self, number: int, frame: Optional[FrameType]) -> None:
+        self.handle(number, frame)
+
 
 class Termination:
     """:param has_work: whether there is anything to flush
@@ -57,6 +70,8 @@ class Termination:
         self._on_timeout = on_timeout
         self._sockets: Optional[Tuple[socket.socket, socket.socket]] = None  # Python writes each signal to the second
         self._inactive: Optional[int] = None  # the C function by which Python handles signals
+        self._hidden = _HiddenHandler()
+        self._hidden.handle = self._handle
         self._reset()
         self._possible = hasattr(os, "register_at_fork")
         if self._possible:
@@ -67,9 +82,21 @@ class Termination:
         self.exiting = False  # whether the flush at exit has begun, which the handler must not interrupt
         self.sealed = False  # whether the last flush has begun, after which no Process may be created
         self._installed = False
-        self._creating = threading.RLock()
+        self._changing = threading.RLock()
         self._watching = threading.Lock()
         self._answered = Latch()
+
+    def install_hidden(self) -> None:
+        """Like install, at import, for a program that uses the package only in other threads.
+
+        The program may not have set up its own handler yet, and may do so only in place of the default, or call the
+        previous handler from its own. So it must still see the default.
+        """
+        if self._possible and self._is_free():
+            with suppress(ValueError):  # this is not the main thread of the main interpreter
+                _signal.signal(signal.SIGTERM, self._hidden)
+                self._deactivate()
+                self._listen()
 
     def install(self) -> None:
         """Installs the handler. It does nothing outside the main thread, or if anything else handles the signal.
@@ -78,31 +105,50 @@ class Termination:
         """
         if self._installed or not self._possible or threading.current_thread() is not threading.main_thread():
             return
-        if "uwsgi" not in sys.modules and _has_default(signal.SIGTERM):
-            signal.signal(signal.SIGTERM, self._handle)
-            self._deactivate()
-        if signal.getsignal(signal.SIGTERM) == self._handle:
+        with self._changing:
+            if self._is_free():
+                signal.signal(signal.SIGTERM, self._handle)
+                if not self._watching.locked():
+                    self._deactivate()
+        if self._is_handler():
             self._installed = True
-            if _has_default(signal.SIGURG):
-                signal.signal(signal.SIGURG, self._answer)
-                _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
+            self._listen()
 
     def watch(self) -> None:
         """Starts the thread and activates the handler, if that is installed. Any thread may call it."""
-        if self._inactive is not None and self._watching.acquire(blocking=False):
-            self._socket_pair()
-            start_thread("termination", self._watch)
-            if signal.getsignal(signal.SIGTERM) == self._handle and not _get_c_handler(signal.SIGTERM):
+        if self._inactive is None or not self._watching.acquire(blocking=False):
+            return
+        signals, wakeup = self._socket_pair()
+        signals = socket.socket(fileno=signals.detach())  # gevent may have replaced the class since the import
+        signals.setblocking(True)  # whatever the program's default timeout
+        self._sockets = signals, wakeup
+        start_thread("termination", self._watch)
+        with self._changing:
+            if self._is_handler() and not _get_c_handler(signal.SIGTERM):
                 _set_c_handler(signal.SIGTERM, self._inactive)
+
+    def _is_free(self) -> bool:
+        """Whether SIGTERM has no handler, or the hidden one."""
+        return ("uwsgi" not in sys.modules and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+                and _get_c_handler(signal.SIGTERM) in (None, self._inactive))
+
+    def _is_handler(self) -> bool:
+        handler = _signal.getsignal(signal.SIGTERM)
+        return handler is self._hidden or bool(handler == self._handle)
 
     def _deactivate(self) -> None:
         self._inactive = _set_c_handler(signal.SIGTERM, None) or self._inactive
 
+    def _listen(self) -> None:
+        """Lets the thread learn of signals, and ask the main thread about them."""
+        if _has_default(signal.SIGURG) or signal.getsignal(signal.SIGURG) == self._answer:
+            signal.signal(signal.SIGURG, self._answer)
+            _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
+
     def _socket_pair(self) -> Tuple[socket.socket, socket.socket]:
-        with self._creating:
+        with self._changing:
             if self._sockets is None:
-                self._sockets = signals, wakeup = socket.socketpair()
-                signals.setblocking(True)  # whatever the program's default timeout
+                self._sockets = _, wakeup = socket.socketpair()
                 wakeup.setblocking(False)
             return self._sockets
 
@@ -148,8 +194,7 @@ class Termination:
         The program's own handler may have taken it, and put this one back. The main thread handles SIGURG after
         SIGTERM, so its answer shows that no handler is pending.
         """
-        handlers = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGURG)
-        if not self.requested and handlers == (self._handle, self._answer):
+        if not self.requested and self._is_handler() and signal.getsignal(signal.SIGURG) == self._answer:
             self._answered = Latch()
             if not any(self._ask() for _ in range(QUESTIONS)):
                 self.requested = True
@@ -177,7 +222,7 @@ class Termination:
     def _in_child(self) -> None:
         sockets, self._sockets = self._sockets, None
         self._reset()
-        if signal.getsignal(signal.SIGTERM) == self._handle:
+        if self._is_handler():
             self._deactivate()
         if sockets is not None:
             _replace_wakeup_fd(sockets[1].fileno(), -1)
@@ -199,7 +244,7 @@ def _has_default(number: int) -> bool:
 def _replace_wakeup_fd(expected: int, new: int) -> None:
     """A process has only one such descriptor, so an event loop's stays."""
     current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
-    if current != expected:
+    if current not in (expected, new):
         signal.set_wakeup_fd(current)
 
 
