@@ -22,6 +22,9 @@ class TerminationTest(Case):
                           "is_stuck_in_c", "runs_a_loop", "aggregates", "sets_while_an_aggregator_closes"):
             self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
 
+    def test_flush_at_exit_is_not_cut_short(self) -> None:
+        self.assertEqual(self.terminate("stores_slowly"), (-signal.SIGTERM, 10))
+
     def test_program_flushes_if_its_main_thread_only_imports_the_package(self) -> None:
         for behaviour in "only_imports", "only_imports_and_is_stuck_in_c":
             self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)

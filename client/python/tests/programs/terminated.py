@@ -88,6 +88,15 @@ def aggregates() -> None:
     wait()
 
 
+def stores_slowly() -> None:
+    def store(_: str, rows: Any) -> None:
+        time.sleep(1.5)  # longer than the main thread has to reach its exit
+        client.incrby(collection, rows[0]["n"])
+
+    phonond.Aggregator(collection, {"n": "sum"}, every=600, store=store).add("page", {"n": 10})
+    wait()
+
+
 def has_threads_and_a_socket_timeout() -> None:
     fill()
     time.sleep(0.2)  # longer than the timeout

@@ -81,6 +81,7 @@ class Termination:
         self.requested = False  # whether the signal has arrived
         self.exiting = False  # whether the flush at exit has begun, which the handler must not interrupt
         self.sealed = False  # whether the last flush has begun, after which no Process may be created
+        self.flushing = threading.RLock()  # a second flush would find nothing left, and end the program mid-store
         self._installed = False
         self._changing = threading.RLock()
         self._watching = threading.Lock()

@@ -168,21 +168,26 @@ def _end(close: bool = True) -> None:
     try:
         if termination.requested:  # time is short, so a slow database must not delay any merge
             _merge_everything()
-        for session in list(_sessions):
-            _end_session(session, close)
-
-        # Flush all aggregators first: storing one must not delay the flush of another.
-        _end_aggregators(close=False)
-        if close:
-            _end_aggregators(close=True)
-        if close and termination.requested:  # other threads go on, and replace a default Process that is closed
-            termination.sealed = True
-            for session in [each for each in list(_sessions) if not each.closed]:
-                _end_session(session, close)
+        with termination.flushing:
+            _end_everything(close)
     finally:  # also after a signal
         _log_losses()
         if close:
             termination.finish()
+
+
+def _end_everything(close: bool) -> None:
+    for session in list(_sessions):
+        _end_session(session, close)
+
+    # Flush all aggregators first: storing one must not delay the flush of another.
+    _end_aggregators(close=False)
+    if close:
+        _end_aggregators(close=True)
+    if close and termination.requested:  # other threads go on, and replace a default Process that is closed
+        termination.sealed = True
+        for session in [each for each in list(_sessions) if not each.closed]:
+            _end_session(session, close)
 
 
 def _merge_everything() -> None:
