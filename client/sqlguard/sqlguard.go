@@ -41,7 +41,7 @@ const rowsPerLock = 1000
 const set = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation`
 
-const advance = set + " WHERE phonond_generations.generation < excluded.generation"
+const raiseMark = set + " WHERE phonond_generations.generation < excluded.generation"
 
 const find = "SELECT generation FROM phonond_generations WHERE db = $1 AND resource = $2"
 
@@ -233,14 +233,14 @@ func scanInto[N int64 | uint64](ctx context.Context, tx *sql.Tx, numbers map[str
 }
 
 // raiseUnlockedMark does not wait for a transaction that is writing the same mark, whose commit may hang.
-var raiseUnlockedMark = strings.Replace(advance, "VALUES ($1, $2, $3)", `SELECT $1::integer, $2::text, $3::bigint
+var raiseUnlockedMark = strings.Replace(raiseMark, "VALUES ($1, $2, $3)", `SELECT $1::integer, $2::text, $3::bigint
 WHERE pg_try_advisory_xact_lock('phonond_generations'::regclass::integer, hashtext($2))`, 1)
 
 // raiseMark writes a mark, unless a concurrent transaction does, which serves as well. Under REPEATABLE READ,
 // PostgreSQL reports one that has just committed as an error.
 func (t table) raiseMark(ctx context.Context, name string, value int64) error {
 	if !t.postgres {
-		_, err := t.tx.ExecContext(ctx, advance, marksDB, name, value)
+		_, err := t.tx.ExecContext(ctx, raiseMark, marksDB, name, value)
 		return err
 	}
 	if _, err := t.tx.ExecContext(ctx, "SAVEPOINT phonond_mark"); err != nil {

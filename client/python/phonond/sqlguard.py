@@ -46,7 +46,7 @@ _ROWS_PER_LOCK = 1000
 _SET = """INSERT INTO phonond_generations (db, resource, generation) VALUES (?, ?, ?)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation"""
 
-_ADVANCE = _SET + " WHERE phonond_generations.generation < excluded.generation"
+_RAISE_MARK = _SET + " WHERE phonond_generations.generation < excluded.generation"
 
 _FIND = "SELECT generation FROM phonond_generations WHERE db = ? AND resource = ?"
 
@@ -219,13 +219,14 @@ class _Table:
 
     async def raise_mark(self, name: str, value: int) -> None:
         if self._dialect.sqlite:
-            return await self.execute(_ADVANCE, _MARKS_DB, name, value)
+            return await self.execute(_RAISE_MARK, _MARKS_DB, name, value)
         # A concurrent transaction that writes the mark serves as well. Its commit may hang, so this one does not wait.
         # Under REPEATABLE READ, PostgreSQL reports one that has just committed as an error, and a savepoint could not
         # be rolled back in pipeline mode. A block takes no parameters.
         literal = f"'{quote(name, safe='/%+')}'"
         unlocked = f"pg_try_advisory_xact_lock('phonond_generations'::regclass::integer, hashtext({literal}))"
-        statement = _ADVANCE.replace("VALUES (?, ?, ?)", f"SELECT {_MARKS_DB}, {literal}, {value:d} WHERE {unlocked}")
+        row = f"SELECT {_MARKS_DB}, {literal}, {value:d} WHERE {unlocked}"
+        statement = _RAISE_MARK.replace("VALUES (?, ?, ?)", row)
         block = f"DO $$ BEGIN {statement}; EXCEPTION WHEN serialization_failure THEN NULL; END $$"
         await self._call(self._commands.execute, block)
 
