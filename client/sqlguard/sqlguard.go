@@ -41,6 +41,10 @@ const rowsPerLock = 1000
 const set = `INSERT INTO phonond_generations (db, resource, generation) VALUES ($1, $2, $3)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation`
 
+// confirm ends the negation that a generation has while its record is being written. So a negative row is committed only
+// if write has committed, and shows that even if write then fails, or its process dies.
+const confirm = "UPDATE phonond_generations SET generation = -generation WHERE db = $1 AND resource = $2"
+
 const raiseMark = set + " WHERE phonond_generations.generation < excluded.generation"
 
 const find = "SELECT generation FROM phonond_generations WHERE db = $1 AND resource = $2"
@@ -58,8 +62,8 @@ const findNone = "SELECT NOT EXISTS (SELECT 1 FROM phonond_generations)"
 
 // Store calls write for each record that is not stored yet, all in one new transaction, and commits. After an
 // error it rolls back. c is the client of the cache's process. Call it from [client.Update.ExecuteBatch], and return
-// its error. write must neither commit nor roll back. If it succeeds after that, its record becomes a dead letter:
-// the guard cannot tell what is stored.
+// its error. write must neither commit nor roll back. If it commits, or succeeds after a rollback, its record becomes a
+// dead letter: the guard cannot tell what is stored.
 //
 // If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing and
 // returns [client.ErrMismatch], and the records wait in the cluster. A record that may have been stored before a
@@ -106,7 +110,8 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 	}
 	rows := make([]client.GuardRow, len(records))
 	for i, r := range records {
-		rows[i] = client.GuardRow{Completion: r.Completion, Guard: guards[names[i]]}
+		guard := guards[names[i]]
+		rows[i] = client.GuardRow{Completion: r.Completion, Guard: uint64(max(guard, -guard))}
 	}
 	marks, err := t.marks(ctx)
 	if err != nil {
@@ -123,16 +128,19 @@ func store[T any](ctx context.Context, c *client.Client, t table, records []clie
 	// Each guard waits for its record, so that a write that commits leaves none for the records that follow.
 	for i, r := range records {
 		if !verdict.Store[i] {
+			if guards[names[i]] == -int64(r.Generation) {
+				return rows[i].Ended()
+			}
 			continue
 		}
-		transaction, err := t.advance(ctx, names[i], r.Generation)
+		transaction, err := t.begin(ctx, names[i], r.Generation)
 		if err != nil {
 			return fmt.Errorf("record the generation of %s: %w", r.Resource, err)
 		}
 		if err := write(ctx, t.tx, r); err != nil {
 			return err
 		}
-		if ended, err := t.hasEnded(ctx, transaction); ended {
+		if ended, err := t.confirm(ctx, names[i], transaction); ended {
 			return rows[i].Ended()
 		} else if err != nil {
 			return fmt.Errorf("check the transaction after writing %s: %w", r.Resource, err)
@@ -156,12 +164,12 @@ type table struct {
 }
 
 // lock locks rows in the order of their names, and returns their generations. That of a missing row is 0.
-func (t table) lock(ctx context.Context, names []string) (map[string]uint64, error) {
-	guards := map[string]uint64{}
+func (t table) lock(ctx context.Context, names []string) (map[string]int64, error) {
+	guards := map[string]int64{}
 	names = slices.Compact(slices.Clone(names))
 	if !t.postgres {
 		for _, name := range names {
-			var guard uint64
+			var guard int64
 			if err := t.tx.QueryRowContext(ctx, find, t.db, name).Scan(&guard); err != nil && !errors.Is(err, sql.ErrNoRows) {
 				return nil, err
 			}
@@ -182,24 +190,27 @@ func (t table) lock(ctx context.Context, names []string) (map[string]uint64, err
 	return guards, nil
 }
 
-// advance records a generation before it is written. An operator's acceptance may lower the row. It returns the id of
-// the transaction in PostgreSQL.
-func (t table) advance(ctx context.Context, name string, generation uint64) (transaction int64, err error) {
+// begin records a negated generation before it is written. An operator's acceptance may lower the row. It returns the id
+// of the transaction in PostgreSQL.
+func (t table) begin(ctx context.Context, name string, generation uint64) (transaction int64, err error) {
 	if t.postgres {
-		err = t.tx.QueryRowContext(ctx, set+" RETURNING txid_current()", t.db, name, int64(generation)).Scan(&transaction)
-	} else if _, err = t.tx.ExecContext(ctx, set, t.db, name, int64(generation)); err == nil {
+		err = t.tx.QueryRowContext(ctx, set+" RETURNING txid_current()", t.db, name, -int64(generation)).Scan(&transaction)
+	} else if _, err = t.tx.ExecContext(ctx, set, t.db, name, -int64(generation)); err == nil {
 		_, err = t.tx.ExecContext(ctx, "SAVEPOINT phonond_record")
 	}
 	return transaction, err
 }
 
-// hasEnded reports whether the application has committed or rolled back since advance.
-func (t table) hasEnded(ctx context.Context, transaction int64) (ended bool, err error) {
+// confirm records that a generation is written, unless the application has ended the transaction since begin.
+func (t table) confirm(ctx context.Context, name string, transaction int64) (ended bool, err error) {
 	if t.postgres {
-		err = t.tx.QueryRowContext(ctx, "SELECT txid_current() <> $1", transaction).Scan(&ended)
+		query := confirm + " AND txid_current() = $3 RETURNING 1"
+		err = t.tx.QueryRowContext(ctx, query, t.db, name, transaction).Scan(new(int))
+		ended = errors.Is(err, sql.ErrNoRows)
+	} else if _, err = t.tx.ExecContext(ctx, "RELEASE phonond_record"); err == nil {
+		_, err = t.tx.ExecContext(ctx, confirm, t.db, name)
 	} else {
-		_, err = t.tx.ExecContext(ctx, "RELEASE phonond_record")
-		ended = err != nil && strings.Contains(err.Error(), "no such savepoint")
+		ended = strings.Contains(err.Error(), "no such savepoint")
 	}
 	// database/sql itself rolls back when ctx ends.
 	return ended || errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil, err
@@ -215,7 +226,7 @@ func (t table) marks(ctx context.Context) (map[string]int64, error) {
 }
 
 // scanInto adds the rows of a query, each a name and a number, to a map.
-func scanInto[N int64 | uint64](ctx context.Context, tx *sql.Tx, numbers map[string]N, query string, args ...any) error {
+func scanInto(ctx context.Context, tx *sql.Tx, numbers map[string]int64, query string, args ...any) error {
 	rows, err := tx.QueryContext(ctx, query, args...)
 	if err != nil {
 		return err
@@ -223,7 +234,7 @@ func scanInto[N int64 | uint64](ctx context.Context, tx *sql.Tx, numbers map[str
 	defer rows.Close()
 	for rows.Next() {
 		var name string
-		var number N
+		var number int64
 		if err := rows.Scan(&name, &number); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -78,12 +79,15 @@ func TestGuardSkipsOnlyStoredGenerationsOfTheSameResource(t *testing.T) {
 
 func TestWriteThatEndsTheTransactionLosesNoOtherRecord(t *testing.T) {
 	_, db := newDatabase(t)
-	c := connect(t, 0)
-	for i, end := range []func(*sql.Tx) error{
-		(*sql.Tx).Commit,
-		(*sql.Tx).Rollback,
-		func(tx *sql.Tx) error { _, err := tx.Exec("ROLLBACK; BEGIN"); return err },
-		func(tx *sql.Tx) error { _, err := tx.Exec("COMMIT"); return err },
+	c, want := connect(t, 0), int64(0)
+	for i, ending := range []struct {
+		end    func(*sql.Tx) error
+		stored int64
+	}{
+		{end: (*sql.Tx).Commit, stored: 1},
+		{end: (*sql.Tx).Rollback},
+		{end: func(tx *sql.Tx) error { _, err := tx.Exec("ROLLBACK; BEGIN"); return err }},
+		{end: func(tx *sql.Tx) error { _, err := tx.Exec("COMMIT"); return err }, stored: 1},
 	} {
 		g := generation + uint64(i)
 		batch := slices.Concat(views("a.ann", g), views("b.ann", g), views("b.ann", g), views("c.ann", g))
@@ -91,13 +95,34 @@ func TestWriteThatEndsTheTransactionLosesNoOtherRecord(t *testing.T) {
 			if err := add(ctx, tx, r); err != nil || r.Resource != "b.ann" {
 				return err
 			}
-			return end(tx)
+			return ending.end(tx)
 		})
 		if err == nil || !strings.HasPrefix(err.Error(), "possibly stored") {
 			t.Fatalf("ending %d: Store = %v, want a record that is possibly stored", i, err)
 		}
-		check(t, sqlguard.Store(t.Context(), c, db, batch, add))
-		wantTotal(t, db, fmt.Sprint("ending ", i), int64(3*(i+1)))
+		check(t, sqlguard.Store(t.Context(), c, db, slices.Concat(views("a.ann", g), views("c.ann", g)), add))
+		want += 2 + ending.stored
+		wantTotal(t, db, fmt.Sprint("ending ", i), want)
+	}
+}
+
+func TestWriteThatCommitsAndThenFailsIsPossiblyStoredAtItsRetry(t *testing.T) {
+	_, postgres := newDatabase(t)
+	sqlite := open(t, "sqlite3", filepath.Join(t.TempDir(), "db"), sqlguard.Schema+"; CREATE TABLE views (page PRIMARY KEY, n)")
+	c, failure := connect(t, 0), errors.New("the second statement has failed")
+	for _, db := range []*sql.DB{postgres, sqlite} {
+		record := views("web.ann", generation)
+		err := sqlguard.Store(t.Context(), c, db, record, func(ctx context.Context, tx *sql.Tx, r client.Record[int]) error {
+			return errors.Join(add(ctx, tx, r), tx.Commit(), failure)
+		})
+		wantError(t, err, failure, "")
+		if err := sqlguard.Store(t.Context(), c, db, record, add); !strings.HasPrefix(fmt.Sprint(err), "possibly stored") {
+			t.Fatalf("Store = %v, want a record that is possibly stored", err)
+		}
+		for range 2 {
+			check(t, sqlguard.Store(t.Context(), c, db, views("web.ann", generation+1), add))
+		}
+		wantTotal(t, db, "after the next generation", 2)
 	}
 }
 

@@ -10,7 +10,7 @@ import hashlib
 import inspect
 import sys
 from contextlib import closing, contextmanager, suppress
-from itertools import chain, compress
+from itertools import chain
 from typing import (
     Any, Awaitable, Callable, Dict, Generator, Iterable, Iterator, List, Mapping, NamedTuple, Tuple, TypeVar)
 from urllib.parse import quote
@@ -45,6 +45,10 @@ _ROWS_PER_LOCK = 1000
 
 _SET = """INSERT INTO phonond_generations (db, resource, generation) VALUES (?, ?, ?)
 ON CONFLICT (db, resource) DO UPDATE SET generation = excluded.generation"""
+
+# A generation is negated while its record is being written. So a negative row is committed only if write has committed,
+# and shows that even if write then raises, or its process dies.
+_CONFIRM = "UPDATE phonond_generations SET generation = -generation WHERE db = ? AND resource = ?"
 
 _RAISE_MARK = _SET + " WHERE phonond_generations.generation < excluded.generation"
 
@@ -91,7 +95,8 @@ def store(connection: Any, updates: Iterable[U], write: Callable[[Any, U], objec
     """Calls write(cursor, update) for each record that is not stored yet, and commits. After an error it rolls back.
 
     Call it from execute_batch, or from execute with [self], and let its exceptions propagate. write must neither commit
-    nor roll back. If it returns after that, its record becomes a dead letter: the guard cannot tell what is stored.
+    nor roll back. If it commits, or returns after a rollback, its record becomes a dead letter: the guard cannot tell
+    what is stored.
 
     If the table is another cluster's, or had no rows yet when the records' type was first stored, it stores nothing
     and raises MismatchError, and the records wait in the cluster. A record that may have been stored before a restore
@@ -197,25 +202,26 @@ class _Table:
             generations += await self.column(_LOCK.format(rows), *chain.from_iterable(part))
         return dict(zip(keys, map(int, generations)))
 
-    async def advance(self, key: _Key, generation: int) -> None:
-        """Records a generation before it is written. An operator's acceptance may lower the row."""
+    async def begin(self, key: _Key, generation: int) -> None:
+        """Records a negated generation before it is written. An operator's acceptance may lower the row."""
         if self._dialect.sqlite:
-            await self.execute(_SET, *key, generation)
+            await self.execute(_SET, *key, -generation)
             await self.execute("SAVEPOINT phonond_record")
         else:
-            self._transaction = await self.column(_SET + " RETURNING txid_current()", *key, generation)
+            self._transaction = await self.column(_SET + " RETURNING txid_current()", *key, -generation)
 
-    async def has_ended(self) -> bool:
-        """Whether the transaction has been committed or rolled back since advance."""
+    async def confirm(self, key: _Key) -> bool:
+        """Records that a generation is written. Returns False instead if the transaction has ended since begin."""
         if not self._dialect.sqlite:
-            return await self.column("SELECT txid_current()") != self._transaction
+            return bool(await self.column(_CONFIRM + " AND txid_current() = ? RETURNING 1", *key, *self._transaction))
         try:
             await self.execute("RELEASE phonond_record")
         except Exception as error:
             if "no such savepoint" not in str(error):
                 raise
-            return True
-        return False
+            return False
+        await self.execute(_CONFIRM, *key)
+        return True
 
     async def raise_mark(self, name: str, value: int) -> None:
         if self._dialect.sqlite:
@@ -300,7 +306,7 @@ async def _store(
     keys = [(each._process.client.db, await table.row_name(each._process.client.db, each.resource_id))
             for each in records]
     locked = await table.lock(keys)
-    rows = [guards.Row(each._process.client._pool, each.resource_id, each.generation, locked[key])
+    rows = [guards.Row(each._process.client._pool, each.resource_id, each.generation, abs(locked[key]))
             for each, key in zip(records, keys)]
 
     marks = [replies.text(mark) for mark in empty + await table.column(_FIND_MARKS)]
@@ -309,10 +315,13 @@ async def _store(
     verdicts, due = await ask(guards.check, rows, marks)
 
     # Each guard waits for its record, so that a write that commits leaves none for the records that follow.
-    for update, key, row in compress(zip(records, keys, rows), verdicts):
-        await table.advance(key, update.generation)
-        await write(update)
-        if await table.has_ended():
+    for update, key, row, unstored in zip(records, keys, rows, verdicts):
+        if unstored:
+            await table.begin(key, update.generation)
+            await write(update)
+            if not await table.confirm(key):
+                guards.refuse_ended(row)
+        elif locked[key] == -update.generation:
             guards.refuse_ended(row)
 
     for name, value in sorted(due.items()):  # all of a cluster's transactions share the marks, so these are locked last

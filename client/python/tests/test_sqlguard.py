@@ -73,6 +73,8 @@ class GuardTest(Case):
 
         def write(cursor, update):
             for step in steps if update._id == "bob" else ["add"]:
+                if step == "raise":
+                    raise RuntimeError("the second statement has failed")
                 add(cursor, update) if step == "add" else getattr(cursor.connection, step)()
 
         class Batched(phonond.ConflictFreeUpdate):
@@ -84,6 +86,7 @@ class GuardTest(Case):
         process, cache = self.process(), phonond.LruCache()
         for steps, others, bob in [
             (["add", "commit"], 1, 1), (["add", "rollback"], 2, 1), (["rollback", "add", "commit"], 3, 2),
+            (["add", "commit", "raise"], 4, 3),
         ]:
             for name in "ann", "bob", "cat":
                 cache.set(name, Batched(process, collection=self.name, doc={"n": 1}))

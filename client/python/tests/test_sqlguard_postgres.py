@@ -75,12 +75,23 @@ class PostgresTest(Case):
 
     def use_a_write_that_ends_the_transaction(self) -> None:
         for connect, end in itertools.product((psycopg.connect, psycopg2.connect), ("COMMIT", "ROLLBACK")):
-            records = self.records(*IDS)
+            records = self.records(*sorted(IDS))
             with closing(connect(**self.address)) as db:
                 with self.assertRaisesRegex(phonond.PermanentError, "^possibly stored"):
                     sqlguard.store(db, records, lambda cursor, update: (add(cursor, update), cursor.execute(end)))
-                sqlguard.store(db, records, add)
-            self.assertEqual(self.take_total(), len(IDS), end)
+                sqlguard.store(db, records[1:], add)
+            self.assertEqual(self.take_total(), len(IDS) - (end == "ROLLBACK"), end)
+
+    def use_a_write_that_commits_and_then_fails(self) -> None:
+        def write(cursor: Any, update: Any) -> None:
+            cursor.connection.commit()
+            cursor.execute("SELECT 1 / 0")
+
+        records = self.records("ann")
+        with closing(psycopg.connect(**self.address)) as db:
+            self.assertRaises(psycopg.DataError, sqlguard.store, db, records, write)
+            self.assertRaisesRegex(phonond.PermanentError, "^possibly stored", sqlguard.store, db, records, add)
+        self.assertEqual(self.take_total(), 0)
 
     def use_a_batch_that_needs_several_statements_and_has_a_record_twice(self) -> None:
         records = self.records(*map(str, range(1001)), "7")
