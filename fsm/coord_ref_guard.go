@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
@@ -80,6 +81,7 @@ type recordCheck struct {
 	resource          resource
 	generation, guard uint64
 	marks             tableMarks
+	seen              seenTable
 	lastToken         uint64
 	record            recordRow
 	queued            bool // the record is a completion or a dead letter, and so has not been reported as stored
@@ -106,6 +108,7 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 	if errReply.IsError() {
 		return q, errReply
 	}
+	q.seen = v.machine().seenTables.find(q.marks.id())
 	q.lastToken = v.machine().LastToken()
 	q.record = v.findRecord(q.resource, q.generation)
 	q.queued = q.record.state != "" && q.record.state != stateOpen
@@ -135,6 +138,14 @@ func (v *view) recordsOf(r resource) (h object.Hash, errReply resp.Value) {
 // highest returns the highest token that the table attributes to the group.
 func (q *recordCheck) highest() uint64 { return max(q.guard, q.marks.token) }
 
+// behind reports whether the table lacks a mark that it has had. The worker may have read it before that.
+func (q *recordCheck) behind() bool { return q.marks.progress < q.seen.progress }
+
+// claimedAfter reports whether the worker has begun its transaction after the group had reached a token.
+func (q *recordCheck) claimedAfter(token uint64) bool {
+	return q.record.holder == nil || q.record.holder.Token > token
+}
+
 // mismatch returns the error for a table that this cluster must not write.
 func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 	cluster := q.marks.cluster
@@ -149,15 +160,19 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
 	case q.highest() > q.lastToken:
 		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
+	case q.queued && q.behind() && q.claimedAfter(q.seen.since):
+		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.resource.shellWord())
 	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
 		isNew := q.marks.empty() || q.marks.bornAfter(g.time)
-		if claim := q.record.holder; known && isNew && (claim == nil || claim.Token > g.since) {
+		if known && isNew && q.claimedAfter(g.since) {
 			return errtext.TableEmpty(cluster.ID, q.resource.shellWord())
 		}
 	}
 	return errReply
 }
+
+func utc(unixMs int64) string { return time.UnixMilli(unixMs).UTC().Format(time.RFC3339) }
 
 // overridesGuard reports whether an accepted record is stored although its guard is higher. That is so if the guard
 // cannot be about the same records.
@@ -181,10 +196,11 @@ func (q *recordCheck) uncertain() bool {
 
 // ruling is the outcome of REF.GUARD.
 type ruling struct {
-	reply     resp.Value
-	lastToken uint64 // the group's tokens must be raised to this
-	field     string // the one of the [guardFields] that must be set, or ""
-	number    uint64 // for that field
+	reply      resp.Value
+	lastToken  uint64 // the group's tokens must be raised to this
+	field      string // the one of the [guardFields] that must be set, or ""
+	number     uint64 // for that field
+	progressed bool   // the table has a higher progress mark than the group has seen
 }
 
 func (q *recordCheck) rule(v *view) ruling {
@@ -221,7 +237,16 @@ func (q *recordCheck) rule(v *view) ruling {
 
 	// The group passes both bounds, so that its later generations are beyond doubt.
 	r := ruling{lastToken: max(q.lastToken, doubted, copied)}
-	due = append(due, q.marks.routine(r.lastToken, v.wallNow(), q.accepted)...)
+	if q.accepted || !q.marks.has(q.marks.tokenName) {
+		r.lastToken++ // so that no other table gets the same id
+		due.add(q.marks.tokenName, int64(r.lastToken))
+	}
+	// A claim that is too early to be refused must not hide the loss from later ones.
+	if q.queued && !q.behind() && v.wallNow()-q.marks.progress >= markRefresh {
+		due.add(markName(progressMark, q.marks.cluster.ID, v.machine().cfg.Group), v.wallNow())
+	}
+	r.progressed = q.marks.token != 0 && q.marks.progress > q.seen.progress
+	due = append(due, q.marks.routine(v.wallNow(), q.accepted)...)
 	r.reply = resp.List(resp.Str(verdict), resp.List(due...))
 	_, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
 	// A clock that is behind must not date a type before its own table.
@@ -241,14 +266,18 @@ func refGuardNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	}
 	r := q.rule(v)
-	return r.reply, r.lastToken <= q.lastToken && r.field == ""
+	return r.reply, r.lastToken <= q.lastToken && r.field == "" && !r.progressed
 }
 
-// refGuardCmd implements REF.GUARD for the few calls that change the state.
+// refGuardCmd implements REF.GUARD for the calls that change the state: about one a second for each table.
 func refGuardCmd(t *txn, args [][]byte) resp.Value {
 	q, _ := parseRecordCheck(&t.view, args)
 	r := q.rule(&t.view)
 	t.minToken = r.lastToken
+	if r.progressed {
+		seen := seenTable{id: q.marks.id(), progress: q.marks.progress, since: r.lastToken}
+		t.seenTables = t.machine().seenTables.with(seen)
+	}
 	if r.field != "" {
 		t.editCompletions(q.resource, "hset", func(h object.Hash) {
 			h.Delete([]byte(uncertainField)) // it may be from another table

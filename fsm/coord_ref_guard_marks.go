@@ -15,7 +15,8 @@ import (
 // Marks are the rows of sqlguard's table that say which clusters write it. Each has a name and a number:
 //
 //	write/CLUSTER/LINEAGE        the time of the cluster's last write, in Unix ms
-//	token/CLUSTER/GROUP/EPOCH    the group's last token at its first write in that epoch
+//	token/CLUSTER/GROUP/EPOCH    a token that the group has issued at its first write in that epoch
+//	progress/CLUSTER/GROUP       the time of the group's last write, in Unix ms: see [seenTable]
 //	admit/LINEAGE/OTHER          1: an operator has let LINEAGE write the table although OTHER has written it
 //	takeover/LINEAGE             a token above the generations that had begun when an operator last accepted the table
 //	copy/LINEAGE/CLUSTER         a token above the generations that the cluster has from a backup, once it has stored one
@@ -31,6 +32,7 @@ import (
 const (
 	writeMark    = "write"
 	tokenMark    = "token"
+	progressMark = "progress"
 	admitMark    = "admit"
 	takeoverMark = "takeover"
 	copyMark     = "copy"
@@ -51,6 +53,7 @@ type tableMarks struct {
 	lastWrite int64            // that of cluster, or 0 if it has never written the table
 	tokenName string           // that of the group's current epoch
 	birthName string           // that of the group
+	progress  int64            // that of the group, or 0
 	birth     int64            // the earliest, or 0
 	token     uint64           // the highest in the group's marks
 	anyToken  uint64           // the highest in those of any cluster
@@ -96,6 +99,7 @@ func parseMarks(text string, cluster lineage.Cluster, group string, epoch uint64
 			m.doubted = max(m.doubted, plausible(uint64(value)))
 		}
 	}
+	m.progress = m.values[markName(progressMark, cluster.ID, group)]
 	m.lastWrite = writers[cluster.ID].Time
 	delete(writers, cluster.ID)
 	for _, id := range slices.Sorted(maps.Keys(writers)) {
@@ -123,6 +127,8 @@ func parseWriter(name string, time int64) lineage.Writer {
 func (m *tableMarks) takeoverName() string { return markName(takeoverMark, m.cluster.Lineage) }
 
 func (m *tableMarks) copyName() string { return markName(copyMark, m.cluster.Lineage, m.cluster.ID) }
+
+func (m *tableMarks) id() tableID { return tableID{token: m.token, doubted: m.doubted} }
 
 func (m *tableMarks) has(name string) bool {
 	_, ok := m.values[name]
@@ -193,12 +199,9 @@ func (m *tableMarks) takeOver(token uint64) (due dueMarks) {
 	return due
 }
 
-// routine returns the marks of the cluster's own writes that are due. If an operator has accepted the table, they make
+// routine returns the mark of the cluster's last write, if it is due. If an operator has accepted the table, it makes
 // this cluster the latest writer of its lineage, whatever the others' clocks have said.
-func (m *tableMarks) routine(lastToken uint64, now int64, accepted bool) (due dueMarks) {
-	if accepted || !m.has(m.tokenName) {
-		due.add(m.tokenName, int64(lastToken))
-	}
+func (m *tableMarks) routine(now int64, accepted bool) (due dueMarks) {
 	for _, other := range m.others {
 		if accepted && m.isKin(other) {
 			now = max(now, other.Time+1)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,8 +45,8 @@ func (c guardedCluster) restoredAs(t *testing.T, id string) guardedCluster {
 // transact is a worker's transaction. It returns the reply of REF.GUARD.
 func (c guardedCluster) transact(d *guardTable, resource string, generation int64, payload string) resp.Value {
 	var marks []string
-	for name, value := range d.marks {
-		marks = append(marks, fmt.Sprint(name, " ", value))
+	for _, name := range slices.Sorted(maps.Keys(d.marks)) {
+		marks = append(marks, fmt.Sprint(name, " ", d.marks[name]))
 	}
 	if len(d.guards)+len(d.marks) == 0 {
 		marks = []string{"empty 1"}
@@ -104,6 +105,7 @@ const (
 	tableTaken   = "MISMATCH the table phonond_generations was last written by the cluster "
 	tableLost    = "MISMATCH the table phonond_generations was taken over by the cluster "
 	tableEmpty   = "MISMATCH the table phonond_generations is empty"
+	tableBehind  = "MISMATCH the table phonond_generations has lost writes"
 	tableAhead   = "MISMATCH the table phonond_generations is at generation "
 )
 
@@ -210,8 +212,8 @@ func TestGuardMarksAreSeldomWritten(t *testing.T) {
 	}
 	c.idle(markRefresh)
 	c.flush(d, "a", "3", "store")
-	first["write/one/one"] = c.m.wall
-	if !maps.Equal(d.marks, first) || len(first) != 3 {
+	first["write/one/one"], first[markName(progressMark, "one", c.m.cfg.Group)] = c.m.wall, c.m.wall
+	if !maps.Equal(d.marks, first) || len(first) != 4 {
 		t.Errorf("the marks are %v, want %v", d.marks, first)
 	}
 
@@ -425,6 +427,84 @@ func TestTableIsNeverTooNewForItsOwnTypes(t *testing.T) {
 	}
 }
 
+func (d *guardTable) clone() *guardTable {
+	return &guardTable{guards: maps.Clone(d.guards), marks: maps.Clone(d.marks)}
+}
+
+// progress stores two records, so that the group sees a new progress mark.
+func (c guardedCluster) progress(d *guardTable, resource string) {
+	c.t.Helper()
+	c.idle(markRefresh)
+	c.flush(d, resource, "marking", "store")
+	c.flush(d, resource, "seeing", "store")
+}
+
+func TestTableThatHasLostWritesIsRefusedUntilItIsAccepted(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	other := c.otherGroup(0)
+	c.progress(d, "a")
+	other.progress(d, "other")
+	backup := d.clone()
+	c.progress(d, "a")
+	other.progress(d, "other")
+
+	c.m = restored(t, c.m)
+	d = backup.clone()
+	c.flush(d, "b", "1", tableBehind)
+	other.flush(d, "other", "2", tableBehind)
+	c.accept(d, "b", "store")
+	other.idle(2 * maxBackoff)
+	other.attempt(d, "other", "store")
+	c.flush(d, "a", "3", "store")
+	d.want(t, "1 2 3")
+
+	accepted := d.clone()
+	c.progress(d, "a")
+	c.flush(backup, "again", "4", tableBehind)
+	c.flush(accepted, "since", "5", tableBehind)
+}
+
+func TestEarlierClaimIsNotRefusedAndHidesNoLoss(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	c.progress(d, "a")
+	c.track("slow", "1", "NOCLAIM")
+	claim, old := c.claim("slow"), d.clone()
+	c.progress(d, "a")
+	c.idle(markRefresh)
+	wantOutcome(t, c.transact(old, "slow", claim.Elems[1].Int, "1"), "store")
+	c.otherGroup(0).flush(old, "idle", "2", "store")
+	c.flush(old, "a", "3", tableBehind)
+}
+
+func TestSkippedMarksAndSeveralDatabasesAreNoLoss(t *testing.T) {
+	first, second, c := newGuardTable(), newGuardTable(), newGuardedCluster(t, "one")
+	c.track("a", "1", "NOCLAIM")
+	generation := c.claim("a").Elems[1].Int
+	for _, d := range []*guardTable{first, second} { // one record is stored in both
+		wantOutcome(t, c.transact(d, "a", generation, "1"), "store")
+	}
+	for range 2 {
+		c.progress(first, "b")
+		c.progress(second, "c")
+	}
+
+	c.idle(markRefresh)
+	skipped := maps.Clone(first.marks)
+	c.flush(first, "b", "2", "store")
+	first.marks = skipped
+	c.flush(first, "b", "3", "store")
+}
+
+func TestSeenTablesAreBounded(t *testing.T) {
+	var list seenTables
+	for i := range uint64(maxSeenTables + 1) {
+		list = list.with(seenTable{id: tableID{token: i}, progress: 1}).with(seenTable{progress: 2})
+	}
+	if len(list) != maxSeenTables || list.find(tableID{token: 1}).progress != 0 || list.find(tableID{}).progress != 2 {
+		t.Errorf("the group has %d tables, from %v to %v", len(list), list[0], list[len(list)-1])
+	}
+}
+
 func TestGuardedTypesAreBounded(t *testing.T) {
 	d, c := newGuardTable(), newGuardedCluster(t, "one")
 	for i := range maxGuardedTypes + 1 {
@@ -438,7 +518,10 @@ func TestGuardedTypesAreBounded(t *testing.T) {
 
 func machineWithGuardedType(t *testing.T) *machine {
 	c := guardedCluster{harnessAtLevel(t, feature.Bindings), lineage.Cluster{ID: "b", Lineage: "a"}}
-	c.track("a", "1", "NOCLAIM", "TYPE", "views")
-	c.attempt(newGuardTable(), "a", "store")
+	d := newGuardTable()
+	for range 2 {
+		c.track("a", "1", "NOCLAIM", "TYPE", "views")
+		c.attempt(d, "a", "store")
+	}
 	return c.m
 }

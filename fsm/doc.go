@@ -74,7 +74,7 @@
 //   - 5: a feature level, which it gets from the logged call "level.set"
 //   - 6: a migration with a named attempt, or one during which the group was recovered; or watched keys
 //   - 7: a session that records its user
-//   - 8: a type of records that sqlguard has stored
+//   - 8: a type of records that sqlguard has stored, or the progress of one of its tables
 //
 // The layouts use the notation of docs/develop/formats.md. The files testdata/snapshot-v*.hex pin them.
 //
@@ -133,6 +133,8 @@
 //	-- from version 8
 //	guarded types  [db u8, type u64, since uv, time v]   oldest first, at most 256; the xxHash64 of a type that
 //	                          sqlguard has stored, and the last token and the wall time at the first time
+//	seen tables    [token uv, doubted uv, progress v, since uv]   least recently written first, at most 256; the id
+//	                          of a table of sqlguard, its highest progress mark, and the last token when that was seen
 //	-- all versions
 //	checksum       u64        xxHash64 of all preceding bytes; nothing may follow
 //

@@ -119,6 +119,7 @@ func (s *snapshot) encodeTail(e *codec.Encoder, version byte) {
 		return
 	}
 	encodeGuardedTypes(e, s.m.guardedTypes)
+	encodeSeenTables(e, s.m.seenTables)
 }
 
 func (s *snapshot) Sum() uint64 {
@@ -234,6 +235,7 @@ func decodeTail(d *codec.Decoder, m *machine, version byte) {
 		return
 	}
 	m.guardedTypes = decodeGuardedTypes(d)
+	m.seenTables = decodeSeenTables(d)
 }
 
 func encodeHeader(e *codec.Encoder, m *machine, version byte) {

@@ -14,7 +14,7 @@ const (
 	snapshotLevel     = 5 // the feature level
 	snapshotAttempts  = 6 // migration attempts and watched keys
 	snapshotOwners    = 7 // the users of sessions
-	snapshotGuarded   = 8 // the types of records that sqlguard has stored
+	snapshotGuarded   = 8 // the types of records that sqlguard has stored, and the progress of its tables
 )
 
 // legacyOmits reports whether a version lacks the fields that the version since has added.
@@ -22,7 +22,7 @@ func legacyOmits(version, since byte) bool { return version < since }
 
 // legacySnapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) legacySnapshotVersion() byte {
-	if len(m.guardedTypes) > 0 {
+	if len(m.guardedTypes)+len(m.seenTables) > 0 {
 		return snapshotGuarded
 	}
 	if m.hasSessionUsers() {

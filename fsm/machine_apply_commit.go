@@ -126,6 +126,9 @@ func (t *txn) commit() {
 	if t.guardedTypes != nil {
 		m.guardedTypes = t.guardedTypes
 	}
+	if t.seenTables != nil {
+		m.seenTables = t.seenTables
+	}
 	if t.intents != nil {
 		m.intents = t.intents
 	}

@@ -166,6 +166,7 @@ func (m *machine) clone() *machine {
 		journal:         newJournal(m.journal.last),
 		audits:          m.audits,
 		guardedTypes:    m.guardedTypes,
+		seenTables:      m.seenTables,
 		epoch:           m.epoch,
 		counter:         m.counter,
 		version:         m.version,

@@ -43,6 +43,7 @@ type unversionedChanges struct {
 	minToken   uint64         // fencing tokens issued after this command must exceed minToken
 
 	guardedTypes guardedTypes // the new list; nil if unchanged
+	seenTables   seenTables   // likewise
 
 	watchBudget int64 // the argument of [TrimWatches], or 0
 	watches     []stagedWatch

@@ -169,6 +169,28 @@ func TestEmptyTableIsRefusedOnceTheTypeHasAnother(t *testing.T) {
 	wantTotal(t, empty, "after the operator's decision", 2)
 }
 
+func TestDatabaseThatHasLostWritesIsRefusedUntilItIsAccepted(t *testing.T) {
+	_, db := newDatabase(t)
+	c := startGuardedCluster(t, "east")
+	check(t, c.flush(db, "ann"))
+	_, err := db.Exec("CREATE TABLE backup AS TABLE phonond_generations")
+	check(t, err)
+	until(t, func() error { // the marks move once a second
+		check(t, c.flush(db, "ann"))
+		return db.QueryRow(`SELECT FROM phonond_generations g JOIN backup b USING (db, resource)
+			WHERE resource LIKE 'progress/%' AND g.generation > b.generation`).Scan()
+	})
+	check(t, c.flush(db, "ann"))
+
+	_, err = db.Exec("TRUNCATE phonond_generations; INSERT INTO phonond_generations TABLE backup; UPDATE views SET n = 1")
+	check(t, err)
+	wantError(t, c.flush(db, "ann"), client.ErrMismatch, "has lost writes")
+	c.wantRecords(1, false, "MISMATCH ")
+	c.phononctl("records", "resolve", "guarded.ann", "--accept", "--yes")
+	check(t, c.flush(db, "ann"))
+	wantTotal(t, db, "after the operator's decision", 3)
+}
+
 func TestRestoredClusterGoesOnAndKeepsWhatMayBeStored(t *testing.T) {
 	_, db := newDatabase(t)
 	old, backup := startGuardedCluster(t, "east"), filepath.Join(t.TempDir(), "backup")

@@ -141,6 +141,7 @@ var (
 	TableEmpty     = format("MISMATCH the table phonond_generations is empty or new, but the cluster %v has stored this type of record in an older one. "+acceptAdvice, "MISMATCH")
 	TableTaken     = format("MISMATCH the table phonond_generations was last written by the cluster %v, and this is the cluster %v, which has the same origin but was not restored after that write. "+acceptAdvice, "MISMATCH")
 	TableAhead     = format("MISMATCH the table phonond_generations is at generation %v, but the cluster %v has only reached %v: another cluster has written it, or a recovery has replaced these nodes. "+acceptAdvice, "MISMATCH")
+	TableBehind    = format("MISMATCH the table phonond_generations has lost writes: it is as of %v, but had a write at %v. The database was restored, has failed over to a replica that lagged, or is a copy. "+acceptAdvice, "MISMATCH")
 	PossiblyStored = format(`UNCERTAIN possibly stored: the guard is at generation %v, as after a restore, a recovery or a takeover. If that is the record's own, another cluster may have stored only a part of it. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
 	Marks          = reply("ERR the table phonond_generations has an invalid row with db = -1; delete that row", "ERR")
 )
