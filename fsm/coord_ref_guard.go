@@ -168,6 +168,9 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		if known && isNew && q.claimedAfter(g.since) {
 			return errtext.TableEmpty(cluster.ID, q.resource.shellWord())
 		}
+		if cluster.Restored != 0 && q.marks.empty() { // the backup does not say which types had a table
+			return errtext.TableEmptyAfterRestore(cluster.ID, q.resource.shellWord())
+		}
 	}
 	return errReply
 }

@@ -259,6 +259,7 @@ func (c guardedCluster) oldest(resource string) int64 {
 
 func TestEqualGuardProvesNothingAfterATakeover(t *testing.T) {
 	d, production := newGuardTable(), newGuardedCluster(t, "production")
+	d.guards["earlier"] = 1
 	for _, resource := range []string{"a", "b", "c"} {
 		production.track(resource, resource, "NOCLAIM")
 	}
@@ -285,6 +286,7 @@ func TestEqualGuardProvesNothingAfterATakeover(t *testing.T) {
 
 func TestEqualGuardProvesNothingIfAnotherRestoreHasWrittenIt(t *testing.T) {
 	d, old := newGuardTable(), newGuardedCluster(t, "old")
+	d.guards["earlier"] = 1
 	old.track("a", "1", "NOCLAIM")
 	old.restoredAs(t, "first").attempt(d, "a", "store")
 	old.idle(markRefresh)
@@ -339,6 +341,22 @@ func TestEmptyTableIsRefusedOnceTheTypeHasAnother(t *testing.T) {
 	if len(c.m.guardedTypes) > 0 {
 		t.Errorf("FLUSHDB has left %v", c.m.guardedTypes)
 	}
+}
+
+func TestRestoredClusterRefusesAnEmptyTableUntilItIsAccepted(t *testing.T) {
+	d, test, old := newGuardTable(), newGuardTable(), newGuardedCluster(t, "old")
+	old.flush(d, "a", "1", "store")
+	old.track("a", "2", "NOCLAIM")
+	c := old.restoredAs(t, "successor")
+	c.attempt(test, "a", tableEmpty)
+	c.flush(test, "b", "3", tableEmpty)
+	c.idle(2 * maxBackoff)
+	c.attempt(d, "a", "store")
+	d.want(t, "1 2")
+
+	c.accept(test, "b", "store")
+	c.flushType(test, "feature", "store")
+	test.want(t, "3 feature")
 }
 
 // flushType is like flush for a record with a type, which is also its resource and its payload.

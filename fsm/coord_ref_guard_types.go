@@ -19,7 +19,7 @@ type guardedType struct {
 }
 
 // guardedTypes is immutable, and has the oldest first. Backups and migrations do not carry it: the next stored record
-// adds its type again.
+// adds its type again, and a restored cluster refuses an empty table for all types.
 type guardedTypes []guardedType
 
 const maxGuardedTypes = 256

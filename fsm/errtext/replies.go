@@ -144,6 +144,8 @@ var (
 	TableBehind    = format("MISMATCH the table phonond_generations has lost writes: it is as of %v, but had a write at %v. The database was restored, has failed over to a replica that lagged, or is a copy. "+acceptAdvice, "MISMATCH")
 	PossiblyStored = format(`UNCERTAIN possibly stored: the guard is at generation %v, as after a restore, a recovery or a takeover. If that is the record's own, another cluster may have stored only a part of it. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
 	Marks          = reply("ERR the table phonond_generations has an invalid row with db = -1; delete that row", "ERR")
+
+	TableEmptyAfterRestore = format("MISMATCH the table phonond_generations is empty, but the cluster %v was restored from a backup, so its records may belong in an older one. "+acceptAdvice, "MISMATCH")
 )
 
 // resolveAdvice takes an aggregator's name.
