@@ -267,6 +267,29 @@ func TestEachBatchHasItsShareOfTheHeadAndItsFirstAndLastEvents(t *testing.T) {
 	}
 }
 
+func TestTailOfABatchHasTheSumsOfItsLastEventAlone(t *testing.T) {
+	tail := func(sums ...int64) string {
+		n := startSourceNode(t, "", "", "")
+		a := connectTo[string](t, n)
+		for at, sum := range sums {
+			check(a.AddFrom(t.Context(), "log", client.Offset(int64(at)), "home", visit{N: sum}))
+		}
+		check(a.Close(t.Context()))
+		batches := n.calls("AGG.ADD")
+		_, samples, _ := strings.Cut(batches[len(batches)-1], " SAMPLES ")
+		return strings.Split(samples, " ")[1]
+	}
+	want := tail(99)
+	if want == tail(1) {
+		t.Fatalf("the tail %s does not depend on the sums", want)
+	}
+	for _, sums := range [][]int64{{1, 2, 99}, {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 99}} { // within the head, and beyond it
+		if got := tail(sums...); got != want {
+			t.Errorf("the sums %v have the tail %s, want %s", sums, got, want)
+		}
+	}
+}
+
 func TestBatchThatEndsBySizeHasTheHashOfItsLastEvent(t *testing.T) {
 	// Keys that recur make a batch end before the event that does not fit, and others after the one that fills it.
 	for _, repeats := range []int{1, 3} {
