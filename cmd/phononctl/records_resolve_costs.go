@@ -63,9 +63,9 @@ var tableCauses = []guardCause{
 	{"was taken over by", costs{accept: "This cluster then shares the table phonond_generations, for all resources, " +
 		"with the cluster that has taken it over: that one is not shut out, and they must use different keys. Any " +
 		"other earlier writer is refused from then on, unless it already shares the table with this cluster."}},
-	{"phonond_generations has lost writes", costs{accept: "Storing goes on in the database as it is, for all resources. The records that it " +
-		"has lost stay lost, because the cluster has deleted them. If another copy of the database has them, connect " +
-		"the workers to that one instead."}},
+	{"phonond_generations has lost writes", costs{accept: "Storing goes on in the database as it is, for all " +
+		"resources. The records that it has lost stay lost, because the cluster has deleted them. If another copy of " +
+		"the database has them, connect the workers to that one instead."}},
 	{"phonond_generations is empty", costs{accept: "This admits the database in which a worker next stores the " +
 		"record, for all resources, so stop any worker that uses a wrong one first. Nothing is copied, and the " +
 		"previous database stays admitted."}},
