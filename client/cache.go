@@ -71,32 +71,34 @@ type Cache[T any] struct {
 // A cached that has no place in the cache is the previous of the entry with its name. It is either the part that a
 // checkpoint has taken from that entry, or an entry that [Cache.Set] has replaced while it was frozen.
 type cached[T any] struct {
-	name    string
-	ref     *Reference // possibly not acquired yet
-	record  T          // the changes that no checkpoint has taken
-	changed time.Time  // when the oldest of them was made; zero if there is none
-	began   time.Time
-	touched time.Time
-	place   *list.Element
-	gone    bool // merged, popped or given up
+	// Every Set uses these fields, so they are adjacent: a large cache is bound by the processor's cache misses.
+	record   T         // the changes that no checkpoint has taken
+	changed  time.Time // when the oldest of them was made; zero if there is none
+	touched  time.Time
+	place    *list.Element
+	previous *cached[T] // older changes, which must be merged first
+	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
+	flushing chan struct{}
+	failures int // number of consecutive merges that have failed with ErrRecord
+	// blocked is set if too many records of the resource waited to be stored at the last attempt.
+	blocked bool
+	doubt   doubt // whether an unanswered merge may have been applied
 
-	previous *cached[T]   // older changes, which must be merged first
+	name  string
+	ref   *Reference // possibly not acquired yet
+	began time.Time
+	gone  bool // merged, popped or given up
+
 	whole    *cached[T]   // for a part, the entry that it was taken from
 	queued   bool         // the entry is in Cache.checkpoints
 	progress *progress[T] // nil until a checkpoint may have merged a part
 
 	// acquiring is closed when the background attempt to acquire ref has ended; nil if none has started.
 	acquiring chan struct{}
-	// flushing is non-nil while the update is being merged, and is closed when that attempt ends.
-	flushing chan struct{}
-	doubt    doubt     // whether an unanswered merge may have been applied
-	split    bool      // an attempt has asked to start a new record with this update
-	lost     error     // why the update is in Cache.unknown
-	err      error     // why the latest merge has failed
-	failures int       // number of consecutive merges that have failed with ErrRecord
-	retryAt  time.Time // no background merge starts earlier
-	// blocked is set if too many records of the resource waited to be stored at the last attempt.
-	blocked bool
+	split     bool      // an attempt has asked to start a new record with this update
+	lost      error     // why the update is in Cache.unknown
+	err       error     // why the latest merge has failed
+	retryAt   time.Time // no background merge starts earlier
 	// withheld is set if the last [Cache.All] that handed the updates over omitted the update as possibly merged.
 	withheld bool
 	// listed is set if [Cache.All] has yielded the update after a failed flush, so that the program may have saved it.

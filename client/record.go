@@ -52,10 +52,14 @@ type codec[T any] struct {
 	decode  func([]byte) (T, error)
 	isJSON  bool // the callbacks are the default ones
 	retired fieldPatterns
+	// verbatim is set if [codec.adopt] would accept every value, and an assignment copies it.
+	verbatim bool
 }
 
 func newCodec[T any](u Update[T], o CacheOptions) codec[T] {
 	c := codec[T]{retired: parseFieldPatterns(o.RetiredFields), isJSON: u.Encode == nil}
+	t := reflect.TypeFor[T]()
+	c.verbatim = isFlat(t) && (!c.isJSON || isAlwaysJSON(t))
 	if c.isJSON {
 		// Pass a pointer, so that marshalers with pointer receivers are used.
 		c.encode = func(v T) ([]byte, error) { return json.Marshal(&v) }
@@ -129,6 +133,9 @@ func (c *codec[T]) recode(payload []byte) ([]byte, error) {
 
 // adopt checks an update, and returns a copy that the caller of [Cache.Set] cannot modify.
 func (c *codec[T]) adopt(update T) (T, error) {
+	if c.verbatim {
+		return update, nil
+	}
 	if err := c.check(update); err != nil {
 		return update, err
 	}

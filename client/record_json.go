@@ -17,6 +17,17 @@ import (
 // checkJSON returns an error if encoding/json would reject a record or silently lose part of it.
 func checkJSON[T any](record T) error { return checkValue(reflect.ValueOf(&record).Elem(), false, 0) }
 
+// isAlwaysJSON reports whether t consists of integers and booleans that are encoded, so that [checkJSON] cannot fail.
+func isAlwaysJSON(t reflect.Type) bool {
+	if t.Kind() == reflect.Struct {
+		return !slices.ContainsFunc(jsonFieldsOf(t), func(f jsonField) bool {
+			return f.dropped != "" || !isAlwaysJSON(t.FieldByIndex(f.index).Type)
+		})
+	}
+	zero := reflect.Zero(t)
+	return zero.CanInt() || zero.CanUint() || t.Kind() == reflect.Bool
+}
+
 // maxDepth bounds the recursion of checkValue, so that a cyclic value is rejected.
 const maxDepth = 10_000
 

@@ -76,6 +76,25 @@ func TestCheckJSONFollowsTheRulesOfEncodingJSON(t *testing.T) {
 	}
 }
 
+func isVerbatim[T any]() bool { return newCodec(Update[T]{}, CacheOptions{}).verbatim }
+
+func TestOnlyValuesThatNeedNoCheckAndNoCopyAreAdoptedVerbatim(t *testing.T) {
+	type counts struct{ Views, Clicks uint32 }
+	for name, tt := range map[string]struct{ got, want bool }{
+		"integer":          {isVerbatim[int64](), true},
+		"nested struct":    {isVerbatim[struct{ Today counts }](), true},
+		"float":            {isVerbatim[struct{ Sum float64 }](), false},
+		"string":           {isVerbatim[string](), false},
+		"unexported field": {isVerbatim[struct{ n int }](), false},
+		"embedded pointer": {isVerbatim[struct{ *counts }](), false},
+		"map":              {isVerbatim[map[int]int](), false},
+	} {
+		if tt.got != tt.want {
+			t.Errorf("%s: verbatim = %t, want %t", name, tt.got, tt.want)
+		}
+	}
+}
+
 func TestPipelineWindowAdaptsToFailuresAndPayloadSize(t *testing.T) {
 	var w window
 	small, large := result{value: []any{"merged"}}, result{value: []any{"changed", strings.Repeat("x", 100_000)}}
