@@ -193,6 +193,21 @@ func (s *Server) ParseUsers(lines []acl.Line) (map[string]string, error) {
 	return users, nil
 }
 
+// UsersBeyond returns the sorted names of the enabled users whose stored rules may accept a login or a call that their
+// rules in limit do not.
+func (s *Server) UsersBeyond(rules, limit map[string]string) (names []string) {
+	all := map[string]string{defaultUser: acl.Default}
+	allowed := maps.Clone(all)
+	maps.Copy(all, rules)
+	maps.Copy(allowed, limit)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if u := s.users.parse(name, all[name]); u.On && !s.users.parse(name, allowed[name]).Includes(u) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // ACL DELUSER username [username ...]
 func aclDelUser(c *Client, args [][]byte) resp.Value {
 	deleted := 0

@@ -5,6 +5,7 @@ package launch
 import (
 	"phonond/cluster/config"
 	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/node"
 )
 
 // The errors with which a node ends its membership, or refuses its data directory.
@@ -15,7 +16,11 @@ var (
 	ErrStaleDirectory = membership.ErrStaleDirectory
 )
 
-// CheckIdentity returns an error if the data directory belongs to another node or region.
-func CheckIdentity(conf *config.Config) error {
-	return membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region)
+// CheckRestart returns an error if the data directory belongs to another node or region, or if resp.users_file has a
+// change that the cluster lacks.
+func CheckRestart(conf *config.Config) error {
+	if err := membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region); err != nil {
+		return err
+	}
+	return node.CheckUsersFile(conf)
 }

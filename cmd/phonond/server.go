@@ -152,7 +152,7 @@ func runServer(ctx context.Context, o serverOptions, environ []string, stdout, s
 	}
 	nc.CheckConfig = func() error {
 		_, _, err := o.settings.Check(environ, func(next *config.Config) ([]string, error) {
-			return nil, launch.CheckIdentity(next)
+			return nil, launch.CheckRestart(next)
 		})
 		return err
 	}

@@ -25,13 +25,16 @@ func Ignored(conf *config.Config) []string {
 }
 
 // CheckData returns the warnings of [Ignored]. It returns an error if the node would not start because the data
-// directory belongs to another node or holds an old upgrade, log_store does not match it, or a new cluster's initial
-// users are invalid.
+// directory belongs to another node or holds an old upgrade, log_store does not match it, a new cluster's initial
+// users are invalid, or [CheckUsersFile] fails.
 func CheckData(conf *config.Config) (warnings []string, err error) {
 	if err := membership.CheckIdentity(conf.DataDir, conf.Node, conf.Region); err != nil {
 		return nil, err
 	}
 	if err := membership.CheckHold(conf, membership.SavedState(conf.DataDir)); err != nil {
+		return nil, err
+	}
+	if err := CheckUsersFile(conf); err != nil {
 		return nil, err
 	}
 	if conf.LogStore != config.LogStoreAuto {
@@ -55,7 +58,18 @@ func CheckNew(conf *config.Config) (warnings []string, err error) { return nil, 
 
 // checkUsers returns an error if the configured users are invalid as the initial users of a new cluster.
 func checkUsers(conf *config.Config) error {
-	// ACL rules name commands, so parsing them takes a server that knows all commands. It never runs one.
+	server, err := idleServer(conf)
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	_, err = initialUsers(server, conf)
+	return err
+}
+
+// idleServer returns a server that knows all commands, and must never run one. ACL rules name commands, so parsing them
+// takes such a server.
+func idleServer(conf *config.Config) (*redisproto.Server, error) {
 	commands := localCommands{
 		admin:     new(admin.Commands),
 		backup:    new(backup.Commands),
@@ -69,10 +83,8 @@ func checkUsers(conf *config.Config) error {
 
 	server, err := redisproto.New(rc, idle)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer server.Close()
 	server.SetPasswords(conf.RESP.Passwords())
-	_, err = initialUsers(server, conf)
-	return err
+	return server, nil
 }

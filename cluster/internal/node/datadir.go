@@ -45,6 +45,9 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 	if err := membership.CheckHold(conf, saved); err != nil {
 		return nil, err
 	}
+	if err := CheckUsersFile(conf); err != nil {
+		return nil, err
+	}
 	if err := atomicfile.RemoveLeftovers(conf.DataDir, ".json"); err != nil {
 		cfg.Log.Warn("failed to remove temporary files", "error", err)
 	}
@@ -53,6 +56,7 @@ func openDataDir(cfg Config) (_ *dataDir, err error) {
 	if err != nil {
 		return nil, err
 	}
+	id.UsersFile = usersChecksum(conf)
 	log := cfg.Log.With("node", id.Node)
 
 	book, err := gossip.OpenAddressBook(filepath.Join(conf.DataDir, "nodes.json"), log)

@@ -37,6 +37,8 @@ type Identity struct {
 	Fenced []string `json:"fenced,omitempty"`
 	// MixedLogStores is set if new replicas of the system group use raft-boltdb, and all others raft-wal.
 	MixedLogStores bool `json:"mixed_log_stores,omitempty"`
+	// UsersFile is a checksum of the rules in resp.users_file at the last start. Releases up to 0.7.0 leave it empty.
+	UsersFile string `json:"users_file,omitempty"`
 }
 
 // Add records that the node has a replica in dir.
@@ -115,6 +117,14 @@ func CheckIdentity(dir, node, region string) error {
 		return nil
 	}
 	return id.check(path, node, region)
+}
+
+// LastUsersFile returns [Identity.UsersFile] of a data directory. It returns "" if the identity cannot be read, which the
+// node reports at startup.
+func LastUsersFile(dir string) string {
+	var id Identity
+	_ = readJSON(filepath.Join(dir, IdentityFile), &id)
+	return id.UsersFile
 }
 
 // InCluster reports whether a data directory belongs to a cluster.
