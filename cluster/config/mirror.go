@@ -43,7 +43,7 @@ type Mirror struct {
 
 // MirrorTLS configures TLS to the Redis.
 type MirrorTLS struct {
-	// Enabled turns TLS on. Default false.
+	// Enabled turns TLS on. Default none.
 	Enabled bool
 	// CA is a PEM file of CA certificates for the Redis. If it is empty, the system roots are used. Default
 	// none.
@@ -55,7 +55,12 @@ type MirrorTLS struct {
 	// ServerName is the name in the Redis's certificate. If it is empty, the host in Addresses is used. Default
 	// none.
 	ServerName string
+
+	declined bool
 }
+
+// Declined reports whether tls.enabled is false, as opposed to unset. That allows plaintext to public addresses.
+func (t MirrorTLS) Declined() bool { return t.declined }
 
 // redisPort is the default port of mirror addresses.
 const redisPort = "6379"
@@ -86,10 +91,10 @@ func (m *Mirror) settings() []Setting {
 			value: path(&m.PasswordFile),
 		},
 		{
-			Key:     "tls.enabled",
-			Default: "false",
-			Help:    "Whether to connect with TLS.",
-			value:   boolean(&m.TLS.Enabled),
+			Key: "tls.enabled",
+			Help: "Whether to connect with TLS. If it is unset, the mirror connects without TLS, but only to loopback " +
+				"and private addresses.",
+			value: tlsSwitch{p: &m.TLS.Enabled, declined: &m.TLS.declined},
 		},
 		{
 			Key:   "tls.ca",
@@ -143,6 +148,29 @@ func (m *Mirror) settings() []Setting {
 	}
 }
 
+// tlsSwitch is tls.enabled: a boolean that can also be unset.
+type tlsSwitch struct{ p, declined *bool }
+
+func (v tlsSwitch) Set(s string) error {
+	*v.p, *v.declined = false, false
+	if s == "" {
+		return nil
+	}
+	err := boolean(v.p).Set(s)
+	*v.declined = err == nil && !*v.p
+	return err
+}
+
+func (v tlsSwitch) String() string {
+	if !*v.p && !*v.declined {
+		return ""
+	}
+	return boolean(v.p).String()
+}
+
+func (v tlsSwitch) check() error { return nil }
+func (v tlsSwitch) kind() string { return boolean(v.p).kind() }
+
 func newMirror() *Mirror {
 	m := new(Mirror)
 	setDefaults(m.settings())
@@ -173,7 +201,7 @@ func (m *Mirror) check() (wrong Problems) {
 		fail("username", "needs password or password_file")
 	}
 	switch t := m.TLS; {
-	case !t.Enabled && t != MirrorTLS{}:
+	case !t.Enabled && t != MirrorTLS{declined: t.declined}:
 		fail("tls.enabled", "is not true, but other tls settings are present: enable it, or remove them")
 	case (t.Cert == "") != (t.Key == ""):
 		fail("tls", "is incomplete: set cert and key, or neither")

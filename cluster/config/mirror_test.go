@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"reflect"
@@ -234,6 +235,23 @@ mirror:
 	for name, got := range files {
 		if want := filepath.Join(home, name); got != want {
 			t.Errorf("%s = %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestMirrorTellsDeclinedTLSFromUnset(t *testing.T) {
+	for text, want := range map[string]MirrorTLS{
+		"{east: {addresses: [h]}}":                        {},
+		"{east: {addresses: [h], tls: {enabled: false}}}": {declined: true},
+		"{east: {addresses: [h], tls: {enabled: true}}}":  {Enabled: true},
+	} {
+		var ms Mirrors
+		v := mirrors(&ms)
+		for range 2 { // the second time from its own text
+			if err := errors.Join(v.Set(text), v.check()); err != nil || ms["east"].TLS != want {
+				t.Errorf("%s: %+v, %v; want %+v", text, ms["east"].TLS, err, want)
+			}
+			text = v.String()
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (c *Config) withoutMirrorCredentials() *Config {
 		m.Username = ""
 		m.Password = ""
 		m.PasswordFile = ""
-		m.TLS = MirrorTLS{}
+		m.TLS = MirrorTLS{declined: m.TLS.declined}
 		bare.Mirror[region] = m
 	}
 	return &bare

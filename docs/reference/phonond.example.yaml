@@ -95,10 +95,11 @@ regions:
     #password: secret
     #password_file: /etc/phonond/mirror-password
 
-    # enabled: true connects with TLS. The rest is optional: the CA, a client certificate
-    # and its key, and the expected server name.
+    # enabled: true connects with TLS. Unset, it allows only private addresses; false allows any.
+    # The rest is optional: the CA, a client certificate and its key, and the expected
+    # server name.
     #tls:
-      #enabled: false
+      #enabled: true
       #ca: /etc/phonond/redis-ca.crt
       #cert: /etc/phonond/mirror.crt
       #key: /etc/phonond/mirror.key

@@ -111,9 +111,25 @@ func newConnection(ctx context.Context, t *Target, addr, key string) *connection
 func (t *Target) dialer() externalredis.Dialer {
 	plain := &net.Dialer{Timeout: dialTimeout, Resolver: t.resolver}
 	if t.TLS == nil {
+		// Control gets each resolved address before anything is sent to it.
+		plain.Control = func(_, addr string, _ syscall.RawConn) error { return t.checkPlaintext(addr) }
 		return plain.DialContext
 	}
 	return (&tls.Dialer{NetDialer: plain, Config: t.TLS}).DialContext
+}
+
+// sharedAddresses is the range of RFC 6598, which VPNs and Kubernetes use as a private network.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// checkPlaintext returns an error unless the password and the keys may go to an IP address and port without TLS.
+func (t *Target) checkPlaintext(addr string) error {
+	to, err := netip.ParseAddrPort(addr)
+	ip := to.Addr().Unmap()
+	if t.PublicPlaintext || err == nil && (!ip.IsGlobalUnicast() || ip.IsPrivate() || sharedAddresses.Contains(ip)) {
+		return nil
+	}
+	return fmt.Errorf("%w: its address is not private, so the password and the keys could cross the internet in the clear: "+
+		"set tls.enabled of the mirror to true, or to false if the network is yours", errRefused)
 }
 
 func dialTo(ctx context.Context, t *Target, addr, key string) (*connection, error) {

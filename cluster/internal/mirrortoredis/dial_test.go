@@ -27,3 +27,28 @@ func TestServerThatIsNotStandaloneIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestPlaintextGoesOnlyToPrivateAddresses(t *testing.T) {
+	t.Parallel()
+	for addr, private := range map[string]bool{
+		"127.0.0.1:6379":            true,
+		"[::1]:6379":                true,
+		"0.0.0.0:6379":              true,
+		"10.0.0.5:6379":             true,
+		"[::ffff:192.168.0.5]:6379": true,
+		"100.64.0.5:6379":           true,
+		"[fd00::5]:6379":            true,
+		"[fe80::5%eth0]:6379":       true,
+		"203.0.113.5:6379":          false,
+		"[::ffff:203.0.113.5]:6379": false,
+		"[2001:db8::5]:6379":        false,
+		"unresolved":                false,
+	} {
+		if err := new(Target).checkPlaintext(addr); (err == nil) != private || err != nil && !errors.Is(err, errRefused) {
+			t.Errorf("%s: error = %v, want it to count as private: %t", addr, err, private)
+		}
+		if err := (&Target{PublicPlaintext: true}).checkPlaintext(addr); err != nil {
+			t.Errorf("%s with tls.enabled set to false: %v", addr, err)
+		}
+	}
+}

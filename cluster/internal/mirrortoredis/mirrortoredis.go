@@ -29,6 +29,7 @@ type Target struct {
 	Addresses          []string // host:port; only an address that responds as a master is used
 	Username, Password string
 	TLS                *tls.Config // TLS settings for the target; nil for plaintext
+	PublicPlaintext    bool        // allows plaintext to addresses that are not private
 	// Databases maps cluster databases to target databases; those not in the map are not copied. Nil maps each
 	// database to the same number.
 	Databases map[int]int

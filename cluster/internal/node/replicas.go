@@ -93,5 +93,7 @@ func mirrorTarget(region string, m *config.Mirror, tls *tls.Config) *mirrortored
 		Exclude:   m.Exclude,
 		Prefix:    m.Prefix,
 		RateLimit: m.RateLimit,
+
+		PublicPlaintext: m.TLS.Declined(),
 	}
 }
