@@ -21,11 +21,21 @@ type proof struct {
 // voided is the selection of a cursor that has given up its scope: see [copier.checkSwapped].
 const voided = "void"
 
-// claim returns an error unless this cluster owns its scope in the connected server, or may take it. The next
-// transaction then records the scope in the cursor.
+// claim returns an error unless this cluster owns its scope in the connected server, or may take it, and has left no
+// copies outside it. The next transaction then records the scope in the cursor.
 func (c *copier) claim(ctx context.Context) error {
 	c.refusedAt = nil
 	err := c.checkClaim(ctx)
+	switch {
+	case err == nil && c.confirmed.load() == c.conn.identity():
+		err = c.deleteLeftovers(ctx)
+	case err == nil:
+		err = c.checkLeftovers(ctx)
+	case errors.Is(err, errRefused): // one confirmation answers both, so name both
+		if leftovers := c.checkLeftovers(ctx); errors.Is(leftovers, errRefused) && leftovers.Error() != err.Error() {
+			err = fmt.Errorf("%w; %w", err, leftovers)
+		}
+	}
 	if errors.Is(err, errRefused) {
 		c.refusedAt = new(c.conn.cursor)
 		// Without a writer, this node accepts the operator's confirmation.

@@ -140,11 +140,48 @@ func TestCopyingAllKeysInPlaceOfSomeNeedsConfirmation(t *testing.T) {
 	await(t, "the copy", func() bool { return redis.do(0, "EXISTS", "user:1") == int64(1) })
 }
 
+func TestNarrowerScopeLeavesNoCopiesBehind(t *testing.T) {
+	t.Parallel()
+	for name, narrow := range map[string]Target{
+		"databases": {Databases: map[int]int{0: 0}},
+		"include":   {Include: []string{"k.*0"}},
+		"exclude":   {Exclude: []string{"*1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := newMirrored(t)
+			before := len(n.redis.copies())
+			n = n.restartWith(narrow)
+			n.expectState(Refused, "no longer cover")
+			if now := len(n.redis.copies()); now != before {
+				t.Errorf("%d of %d copies are left before the confirmation", now, before)
+			}
+			n.Resync(true)
+			n.expectComplete()
+			n.restartWith(Target{}).expectComplete()
+		})
+	}
+}
+
+func TestNarrowerScopeKeepsKeysOnceCursorIsDeleted(t *testing.T) {
+	t.Parallel()
+	n := newMirrored(t)
+	n.redis.addForeign(1, "cart.1")
+	n = n.restartWith(Target{Exclude: []string{"cart.*"}})
+	n.expectState(Refused, `no longer cover, such as "cart.1"`)
+	n.redis.do(0, "DEL", n.cursorKey("east"))
+	n.expectState(Refused, "to be its own")
+	n.Resync(true)
+	n.expectComplete()
+}
+
 func TestKeysThatSettingsHaveGivenUpAreNotOwned(t *testing.T) {
 	t.Parallel()
-	n := newMirrored(t).restartWith(Target{Databases: map[int]int{0: 0}})
-	await(t, "the resync", func() bool { return n.Status()[0].Resyncs > 0 })
+	n := newMirrored(t)
+	n.Close()
 	n.redis.do(1, "FLUSHDB")
+	n = n.restartWith(Target{Databases: map[int]int{0: 0}})
+	await(t, "the resync", func() bool { return n.Status()[0].Resyncs > 0 })
 	n.redis.addBystanders()
 	n.redis.addForeign(1, "cart.1")
 	n.restartWith(Target{}).expectRefusalOf(1, "cart.1")

@@ -24,7 +24,8 @@
 // sweeps again if this one fails. A full resync sweeps every database and sends all keys.
 //
 // Scope: the mirror deletes keys only in databases and under patterns that a cursor shows to be its own (claim.go), and
-// leaves those of other clusters alone (neighbors.go).
+// leaves those of other clusters alone (neighbors.go). It gives up no part of its scope that still has copies
+// (leftovers.go).
 //
 // Audit: the writer looks for copies that the target has lost, and sends them again (audit.go).
 //

@@ -72,7 +72,14 @@ func (s *cursorSearch) next(ctx context.Context, conn *connection) error {
 
 // searchCursors searches all databases that matter to the mirror's scope.
 func (c *copier) searchCursors(ctx context.Context, conn *connection) ([]dbKey, error) {
-	return c.newCursorSearch(slices.Max(parseScope(conn.scope).Databases)).all(ctx, conn)
+	return c.newCursorSearch(slices.Max(conn.databases())).all(ctx, conn)
+}
+
+// databases returns the server's databases in which the mirror may delete keys: those of its settings, and those of its
+// cursor, which may have leftovers.
+func (conn *connection) databases() []int {
+	all := slices.Concat(parseScope(conn.scope).Databases, parseScope(conn.cursor.scope).Databases)
+	return slices.DeleteFunc(all, func(db int) bool { return slices.Contains(conn.missingDBs, db) })
 }
 
 // all reads the remaining pages.
@@ -117,7 +124,7 @@ func (c *copier) findNeighbors(ctx context.Context) (neighbors, error) {
 func (c *copier) readNeighbors(ctx context.Context, conn *connection, found []dbKey) (list neighbors, err error) {
 	for _, k := range found {
 		rest, _, _ := strings.Cut(strings.TrimPrefix(k.key, c.mirror.cfg.Target.Prefix), cursorKey)
-		unknown := neighbor{rest: rest, scope: anyScope(k.db, parseScope(conn.scope).Databases)}
+		unknown := neighbor{rest: rest, scope: anyScope(k.db, conn.databases())}
 		cursors, err := conn.cursors(ctx, k.db, []string{k.key})
 		if errors.Is(err, errRefused) && rest != "" { // the mirror's user may not read it
 			list = append(list, unknown)
