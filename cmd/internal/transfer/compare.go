@@ -92,7 +92,7 @@ func (c *Copier) compareWhole(ctx context.Context, db int, items []item, places 
 	for i, at := range places {
 		batch[i] = items[at]
 	}
-	ours, err := c.from.read(ctx, db, batch, elementsOnly)
+	ours, err := c.from.read(ctx, db, batch)
 	if err != nil {
 		return err
 	}
@@ -136,13 +136,13 @@ const (
 
 // readAny is like read, but returns the kind otherType for a key of an unexpected type instead of an error.
 func (m *endpoint) readAny(ctx context.Context, db int, items []item) ([]value, error) {
-	values, err := m.read(ctx, db, items, elementsOnly)
+	values, err := m.read(ctx, db, items)
 	if !errors.Is(err, errChanged) {
 		return values, err
 	}
 	values = make([]value, len(items))
 	for i := range items {
-		one, err := m.read(ctx, db, items[i:i+1], elementsOnly)
+		one, err := m.read(ctx, db, items[i:i+1])
 		if errors.Is(err, errChanged) {
 			one = []value{{kind: otherType, ttl: -1}}
 			err = nil

@@ -121,7 +121,7 @@ func batches(items []item) (list [][]item) {
 
 // copyWhole copies values with one RESTORE each.
 func (c *Copier) copyWhole(ctx context.Context, db int, items []item, t *Tally) error {
-	values, err := c.from.read(ctx, db, items, withDumps)
+	values, err := c.from.read(ctx, db, items)
 	if err != nil {
 		return err
 	}

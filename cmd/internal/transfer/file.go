@@ -112,12 +112,12 @@ func (f *fileSource) readTTL(ctx context.Context, _ int, it item) (value, error)
 	return valueAt(it.entry, now), err
 }
 
-func (f *fileSource) read(ctx context.Context, db int, items []item, what contents) ([]value, error) {
+func (f *fileSource) read(ctx context.Context, db int, items []item) ([]value, error) {
 	values := make([]value, len(items))
 	for i, it := range items {
 		v, err := f.readTTL(ctx, db, it)
 		if err == nil && v.kind != "" {
-			err = f.load(it.entry, &v, what)
+			err = f.load(it.entry, &v)
 		}
 		if err != nil {
 			return nil, f.result(err)
@@ -128,7 +128,7 @@ func (f *fileSource) read(ctx context.Context, db int, items []item, what conten
 }
 
 // load adds the contents to a value.
-func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
+func (f *fileSource) load(e *rdbfile.Entry, v *value) error {
 	v.elems = e.Elements
 	if v.elems == nil { // an entry does not hold a large value, so read it from the file
 		err := f.Walk(e, func(s string) error {
@@ -143,9 +143,6 @@ func (f *fileSource) load(e *rdbfile.Entry, v *value, what contents) error {
 		return nil
 	}
 	v.elems = append(v.elems, "") // endpoint.read adds the same element, to tell an empty stream from no key
-	if what == elementsOnly {     // as from a server
-		return nil
-	}
 	dump, err := f.Dump(e)
 	v.dumped = string(dump)
 	return err

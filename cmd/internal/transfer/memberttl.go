@@ -82,7 +82,7 @@ func (m *endpoint) withMemberTTLs(ctx context.Context, db int, how memberTTL, it
 		return found, err
 	}
 
-	values, err := m.read(ctx, db, items, elementsOnly)
+	values, err := m.read(ctx, db, items)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func (m *endpoint) inspect(ctx context.Context, db int, items []item) ([]item, e
 var errChanged = errors.New("a key has changed while it was copied or compared")
 
 // read uses one transaction if the server is a standalone Redis.
-func (m *endpoint) read(ctx context.Context, db int, items []item, what contents) ([]value, error) {
+func (m *endpoint) read(ctx context.Context, db int, items []item) ([]value, error) {
 	p := m.db(db).TxPipeline()
 	if m.phonond || m.cluster { // a transaction cannot span groups or slots, and one per key would be slow
 		p = m.db(db).Pipeline()
@@ -103,7 +103,7 @@ func (m *endpoint) read(ctx context.Context, db int, items []item, what contents
 	for i, it := range items {
 		replies[i] = readCommand(ctx, it)
 		p.Process(ctx, replies[i])
-		if it.kind == "stream" && what == withDumps {
+		if it.kind == "stream" {
 			dumps[i] = p.Dump(ctx, it.key)
 		}
 		ttls[i] = redis.NewIntCmd(ctx, "pttl", it.key)

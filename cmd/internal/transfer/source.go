@@ -6,14 +6,6 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// contents selects how much of a value is read.
-type contents int
-
-const (
-	elementsOnly contents = iota // all that is compared
-	withDumps                    // also value.dumped, which a copy needs
-)
-
 // source is what a copy reads: a server or an RDB file.
 type source interface {
 	// identity returns the name for messages, and an id that changes if the positions of pages become invalid.
@@ -27,7 +19,7 @@ type source interface {
 	// inspect adds the types and sizes to items of a page. A key that no longer exists has an empty kind.
 	inspect(ctx context.Context, db int, items []item) ([]item, error)
 	// read returns the values and TTLs of keys.
-	read(ctx context.Context, db int, items []item, what contents) ([]value, error)
+	read(ctx context.Context, db int, items []item) ([]value, error)
 	// readChunks reads a value in chunks and passes each to take, with its offset in elements (in bytes for a
 	// string). The argument most limits string chunks, in bytes. A member of a set, hash or sorted set may appear
 	// in two chunks.

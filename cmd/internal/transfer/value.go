@@ -2,11 +2,13 @@ package transfer
 
 import (
 	"encoding/binary"
+	"maps"
 	"math"
 	"strconv"
 	"time"
 
 	"phonond/fsm/rdb"
+	"phonond/fsm/streamid"
 	"phonond/redisproto/externalredis"
 )
 
@@ -98,5 +100,42 @@ func appendScore(b []byte, text string, asBits bool) []byte {
 
 // equal reports whether two values are the same.
 func (v value) equal(w value) bool {
-	return v.kind == w.kind && externalredis.Equal(v.kind, v.elems, w.elems)
+	if v.kind != w.kind || !externalredis.Equal(v.kind, v.elems, w.elems) {
+		return false
+	}
+	if v.kind != "stream" {
+		return true
+	}
+	ours, ok := v.groups()
+	theirs, alsoOK := w.groups()
+	return ok && alsoOK && maps.EqualFunc(ours, theirs, func(a, b progress) bool {
+		return a.last == b.last && maps.Equal(a.pending, b.pending)
+	})
+}
+
+// progress is the part of a consumer group that decides which entries are delivered, and to whom. It omits times and
+// counters, which not all versions store.
+type progress struct {
+	last    streamid.ID            // the last entry that was delivered
+	pending map[streamid.ID]string // the consumer of each entry that is not acknowledged
+}
+
+// groups returns a stream's consumer groups by name, as a copy would have them. ok is false if its dump is unreadable.
+func (v value) groups() (groups map[string]progress, ok bool) {
+	dump := rdb.RestorableStream([]byte(v.dumped))
+	if len(dump) == 0 {
+		return nil, false
+	}
+	r := &rdb.Reader{B: dump[1:]}
+	groups = map[string]progress{}
+	for _, g := range rdb.ReadStream(r, dump[0], func(string) { r.Text() }).Groups {
+		p := progress{last: g.Last, pending: map[streamid.ID]string{}}
+		for _, c := range g.Consumers {
+			for _, id := range c.IDs {
+				p.pending[id] = c.Name
+			}
+		}
+		groups[g.Name] = p
+	}
+	return groups, !r.Failed()
 }
