@@ -32,8 +32,9 @@ type Health struct {
 // cannot raise the number that must be up by more than it adds. Dropping two is what lets regions of 1+2+1 live
 // nodes survive the loss of any region.
 //
-// A swap within the dead node's region is preferred. A region gets a quorum of the votes only if the group would
-// otherwise stop with the next node, and never one of [PairedVoters]. A group without a quorum is left alone, because it cannot change its members.
+// A swap within the dead node's region is preferred. Under [GoalNode], a region gets a quorum of the votes only if the
+// group would otherwise stop with the next node. Under [GoalRegion] it never does, because it could then acknowledge
+// writes that no other region has. A group without a quorum is left alone, because it cannot change its members.
 func Repair(current []Group, nodes []Node, regions []string, goal Goal, h Health) ([]Group, error) {
 	t, err := newTopology(nodes, regions, goal)
 	if err != nil {
@@ -110,6 +111,15 @@ func (d *assignment) avoidDead() {
 		}
 	}
 	d.replaceDead()
+
+	// With only two regions up, a dead node must hold a vote, or one region would have a quorum. The running group
+	// cannot promote one, so it keeps its voters if they serve.
+	now := d.votingNow()
+	unreachable := slices.ContainsFunc(d.voters, func(id string) bool { return d.dead[id] && !slices.Contains(now, id) })
+	leaves := slices.ContainsFunc(now, func(id string) bool { return d.regionOf[id] == "" })
+	if d.goal == GoalRegion && !d.paired() && unreachable && len(now) > 0 && !leaves && QuorumRegion(now, d.locate) == "" {
+		d.voters = slices.Clone(now)
+	}
 }
 
 // replaceDead moves the vote of each dead node in d.voters, if that helps.
@@ -168,7 +178,9 @@ func (d *assignment) alternatives(dead string) (options [][]string) {
 	}
 
 	canLead := func(id string) bool { return d.up(id) && !slices.Contains(d.witness, d.regionOf[id]) }
-	options = slices.DeleteFunc(options, func(voters []string) bool { return !slices.ContainsFunc(voters, canLead) })
+	options = slices.DeleteFunc(options, func(voters []string) bool {
+		return !slices.ContainsFunc(voters, canLead) || d.goal == GoalRegion && d.concentrates(voters)
+	})
 	slices.SortStableFunc(options, func(a, b []string) int { return slices.Compare(d.cost(a), d.cost(b)) })
 	return options
 }

@@ -126,8 +126,7 @@ func (m *maintenance) shortfall() error {
 		if toleranceWithout(s.Voters, m.down...).Below(withoutRepair(g.Voters, m.down)) {
 			return fmt.Errorf("group %s has the voters %v, and would have %v", g.Name, s.Voters, g.Voters)
 		}
-		mustSpread := m.unrepaired.Goal == string(placement.GoalRegion) && !m.monitor.repairs.mayConcentrate()
-		if mustSpread && oneRegionHasQuorum(s.Voters) {
+		if m.unrepaired.Goal == string(placement.GoalRegion) && oneRegionHasQuorum(s.Voters) {
 			return fmt.Errorf("group %s has the voters %v, so a single region can acknowledge a write", g.Name, s.Voters)
 		}
 	}

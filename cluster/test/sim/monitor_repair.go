@@ -30,7 +30,6 @@ type repairMonitor struct {
 	heard   map[string]time.Time // when that leader, or an earlier one, last heard from each node
 	overdue map[string]time.Time // when each node's silence last exceeded the delay
 	victim  string               // the only node that is down, while only repairs change the groups
-	several bool                 // whether several nodes have been dead together since all were last alive
 
 	migrating *system.State // the latest metadata that had a migration
 }
@@ -48,20 +47,6 @@ func (w *repairMonitor) migratedAfter(group string, generation uint64) bool {
 	return w.migrating != nil && slices.ContainsFunc(w.migrating.Groups, func(g system.Group) bool {
 		return g.Name == group && g.RecoveryGen > generation
 	})
-}
-
-// mayConcentrate reports whether repair may have given one region a quorum in spite of the survival goal: only two
-// regions are left, and a further node has died.
-func (w *repairMonitor) mayConcentrate() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	left := map[string]bool{}
-	for _, n := range w.latest.Nodes {
-		if !n.Dead {
-			left[n.Region] = true
-		}
-	}
-	return w.several && len(left) < 3
 }
 
 // expect announces that a node goes down while nothing else happens. "" ends that.
@@ -112,7 +97,6 @@ func (w *repairMonitor) applied(m fsm.State) {
 		w.migrating = s
 	}
 	dead := metadata.DeadNodes(s)
-	w.several = len(dead) > 1 || (w.several && len(dead) > 0)
 	if old == nil || s.RecoveryGen() != old.RecoveryGen() {
 		return
 	}

@@ -154,10 +154,9 @@ func checkGoal(t *testing.T, name string, s *system.State) {
 	}
 	for _, g := range s.Groups {
 		switch now := tolerance(s, &g, dead); {
-		case Paired(s): // it rather spares no node than lets one region acknowledge writes
-			if placement.QuorumRegion(g.Voters, func(id string) string { return s.Node(id).Region }) != "" {
-				t.Fatalf("%s, %v dead: group %s has %s, and a quorum in one region", name, dead, g.Name, roles(&g))
-			}
+		case s.Goal == "region" && placement.QuorumRegion(g.Voters, func(id string) string { return s.Node(id).Region }) != "":
+			t.Fatalf("%s, %v dead: group %s has %s, and a quorum in one region", name, dead, g.Name, roles(&g))
+		case s.Goal == "region" && len(regions) < 3: // it rather spares no node than lets one region acknowledge writes
 		case now.Nodes == 0 && len(s.Nodes)-len(dead) >= 3:
 			t.Fatalf("%s, %v dead: group %s has %s, and no node to spare", name, dead, g.Name, roles(&g))
 		case s.Goal == "region" && len(regions) >= 3 && len(now.Fatal) > 0:
@@ -210,11 +209,11 @@ func TestRepairMovesVotes(t *testing.T) {
 			want:  "a1 a2 b1 b2 c1 / a3",
 		},
 		{
-			what:  "they do if no node could fail otherwise",
+			what:  "not even if no further node may fail",
 			goal:  "region",
 			shape: []int{2, 2, 1},
 			dead:  "c1 a1",
-			want:  "a2 b1 b2 / a1 c1",
+			want:  "a1 a2 b1 b2 c1 / ",
 		},
 		{
 			what:  "three nodes stay as they are",
