@@ -179,3 +179,19 @@ func TestOverlongNamesAreRejected(t *testing.T) {
 		}
 	}, Region{"us", 1})
 }
+
+// A string counts as a lock whose owner is its value, so acquiring it would confirm a guess of that value.
+func TestLockCommandsNeedReadPermissionForTheKey(t *testing.T) {
+	t.Parallel()
+	withConfig(t, withConsole, func(t *testing.T, c *Cluster) {
+		writer := c.login("us-1", "writer", "%W~* +@all")
+		defer writer.Close()
+		writer.MustDo("SET", "data", "s3cret")
+		for _, command := range []string{
+			"LOCK.ACQUIRE data s3cret 1000", "LOCK.MULTI 1 data s3cret 1000", "SEM.ACQUIRE data s3cret 1000 LIMIT 1",
+			"LOCK.RENEW data 1 1000", "LOCK.RELEASE data 1", "LOCK.CHECK data 1", "LOCK.INFO data",
+		} {
+			wantNoPermission(t, command, writer.Do(strings.Fields(command)...))
+		}
+	}, Region{"us", 3})
+}
