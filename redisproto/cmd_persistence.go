@@ -10,20 +10,19 @@ import (
 	"phonond/redisproto/resp"
 )
 
-// persistenceCommands returns Redis's persistence and replication commands. They are stubs: every acknowledged
-// write is already on a quorum's disks, and no node follows a Redis master.
+// persistenceCommands returns Redis's persistence and replication commands. They are stubs or fail: every
+// acknowledged write is already on a quorum's disks, and no node follows a Redis master.
 func persistenceCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
+	const aboutSave = "Always fails: every acknowledged write is on disk, and phononctl backup writes a file."
 	return []Command{
 		categories(newCommand("lastsave", 1, anyState|command.Fast, lastSave, "1.0.0", "O(1)", "",
 			"Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		newCommand("save", 1, admin|command.NoMulti, replyOK, "1.0.0", "O(1)", "",
-			"Does nothing: every acknowledged write is on disk.").
+		newCommand("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", aboutSave).
 			Unaudited(),
-		newCommand("bgsave", -1, admin, bgsave, "1.0.0", "O(1)", "[SCHEDULE]",
-			"Does nothing: every acknowledged write is on disk.").
+		newCommand("bgsave", -1, admin, save, "1.0.0", "O(1)", "[SCHEDULE]", aboutSave).
 			Unaudited(),
 		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "",
 			"Does nothing: nodes compact their logs automatically.").
@@ -42,28 +41,25 @@ func persistenceCommands() []Command {
 // LASTSAVE
 func lastSave(*Client, [][]byte) resp.Value { return resp.Int64(time.Now().Unix()) }
 
-// replyOK implements the commands that have nothing to do, such as SAVE.
+// replyOK implements the commands that have nothing to do, such as ACL SAVE.
 func replyOK(*Client, [][]byte) resp.Value { return resp.OK }
 
-// BGSAVE [SCHEDULE]
-func bgsave(c *Client, args [][]byte) resp.Value {
+// SAVE, BGSAVE [SCHEDULE]
+//
+// They fail, because a backup script takes success to mean that there is a file to copy.
+func save(_ *Client, args [][]byte) resp.Value {
 	if len(args) > 2 || len(args) == 2 && !bytes.EqualFold(args[1], []byte("SCHEDULE")) {
 		return resp.ErrSyntax
 	}
-	return background("Background saving", c.tx.executing)
+	return resp.Err("ERR phonond writes no RDB file. Every acknowledged write is on disk already; for a backup, run phononctl backup.")
 }
 
 // BGREWRITEAOF
 func bgrewriteaof(c *Client, _ [][]byte) resp.Value {
-	return background("Background append only file rewriting", c.tx.executing)
-}
-
-// background returns Redis's reply to a command that starts background work.
-func background(work string, inExec bool) resp.Value {
-	if inExec {
-		return resp.Status(work + " scheduled")
+	if c.tx.executing {
+		return resp.Status("Background append only file rewriting scheduled")
 	}
-	return resp.Status(work + " started")
+	return resp.Status("Background append only file rewriting started")
 }
 
 // SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE] [ABORT]

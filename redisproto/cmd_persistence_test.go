@@ -9,25 +9,25 @@ import (
 func TestPersistenceCommandRepliesMatchRedis(t *testing.T) {
 	_, mine := start(t, DefaultConfig(), newMemBackend())
 	compare(t, mine, realRedis(t), []string{
-		lines("SAVE", "LASTSAVE", "SAVE x", "LASTSAVE x", "BGSAVE x", "BGSAVE SCHEDULE x", "BGREWRITEAOF x"),
+		lines("SAVE x", "LASTSAVE x", "BGSAVE x", "BGSAVE SCHEDULE x", "BGREWRITEAOF x"),
 		lines("REPLICAOF NO ONE", "SLAVEOF no one", "REPLICAOF x", "SHUTDOWN ABORT", "SHUTDOWN x", "WAIT 0 0"),
 		lines("MULTI", "SAVE", "PING", "EXEC", "MULTI", "SHUTDOWN NOSAVE", "DISCARD"),
-		lines("MULTI", "BGSAVE", "REPLICAOF NO ONE", "LASTSAVE", "EXEC"),
+		lines("MULTI", "BGREWRITEAOF", "REPLICAOF NO ONE", "EXEC"),
 		lines("CONFIG GET requirepass", "CONFIG SET requirepass ''", "CONFIG GET lua-time-limit",
 			"CONFIG SET busy-reply-threshold 70", "CONFIG GET lua-time-limit",
 			"CONFIG SET lua-time-limit -1", "CONFIG SET lua-time-limit 5000"),
 	})
 	p := dial(t, mine)
-	p.exchange(lines("BGSAVE", "BGREWRITEAOF"), "+Background saving started\r\n+Background append only file rewriting started\r\n")
+	p.exchange(lines("BGREWRITEAOF"), "+Background append only file rewriting started\r\n")
 	before := time.Now().Unix()
 	if last := lastSave(nil, nil).Int; last < before || last > time.Now().Unix() {
 		t.Errorf("LASTSAVE = %d, want the current time %d", last, before)
 	}
 }
 
-func TestShutdownAndReplicaOfCommandsAreRejected(t *testing.T) {
+func TestSaveShutdownAndReplicaOfCommandsAreRejected(t *testing.T) {
 	_, addr := start(t, DefaultConfig(), newMemBackend())
-	for _, command := range []string{"SHUTDOWN", "SHUTDOWN NOSAVE", "REPLICAOF 127.0.0.1 6379"} {
+	for _, command := range []string{"SAVE", "BGSAVE", "BGSAVE SCHEDULE", "SHUTDOWN", "SHUTDOWN NOSAVE", "REPLICAOF 127.0.0.1 6379"} {
 		if text := converse(t, addr, lines(command, "PING")); !strings.HasPrefix(text, "-ERR ") || !strings.HasSuffix(text, "+PONG\r\n") {
 			t.Errorf("%s then PING = %q, want an error and PONG", command, text)
 		}

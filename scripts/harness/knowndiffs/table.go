@@ -297,10 +297,10 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"save", "bgsave", "bgrewriteaof", "lastsave"},
-		What: "The commands that save do nothing, and LASTSAVE returns the current time. A script that copies files " +
-			"after them gets no backup: use [phononctl backup](../operate/backup.md).",
-		Why: "Every acknowledged write is on the disks of a quorum. Nodes write snapshots and compact their logs " +
-			"automatically.",
+		What: "SAVE and BGSAVE are rejected: use [phononctl backup](../operate/backup.md). BGREWRITEAOF does nothing, " +
+			"and LASTSAVE returns the current time.",
+		Why: "Every acknowledged write is on the disks of a quorum, and nodes compact their logs automatically. There " +
+			"is no RDB file that a script could copy.",
 	},
 	{
 		Commands: []string{"config|get", "config|set"},
