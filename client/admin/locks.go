@@ -301,9 +301,10 @@ func (a Admin) OldestSessions(ctx context.Context, count int, holder string) ([]
 	return readAs[[]SessionInfo](ctx, a.conn, wire.WithOptional([]any{"SESSION.LIST", "COUNT", count}, "HOLDER", holder)...)
 }
 
-// CloseSession closes a session. It returns false if the session does not exist.
+// CloseSession ends a session as if it had expired, so each of its locks stays unavailable for its lock delay. It
+// returns false if the session does not exist.
 func (a Admin) CloseSession(ctx context.Context, id string) (bool, error) {
-	n, err := wire.Number(a.conn.Do(ctx, "SESSION.CLOSE", id))
+	n, err := wire.Number(a.conn.Do(ctx, "SESSION.CLOSE", id, "FORCE"))
 	return n == 1, err
 }
 

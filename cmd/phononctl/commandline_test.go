@@ -62,7 +62,7 @@ func TestFlagsMayPrecedeOrFollowTheCommand(t *testing.T) {
 		{"lock info --timeout x job", exitUsage, ""},
 		{"lock info --limit 0 -- true", supervisor.ExitInternal, ""},
 		{"sessions", exitOK, "SESSION.LIST"},
-		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f"},
+		{"sessions close 1f", exitOK, "SESSION.CLOSE 1f FORCE"},
 		{"sessions end 1f", exitUsage, ""},
 		{"mirror status", exitOK, "PHONON.MIRROR STATUS"},
 		{"mirror status us-west-1", exitFailed, "PHONON.MIRROR STATUS us-west-1"},

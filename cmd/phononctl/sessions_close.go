@@ -16,7 +16,7 @@ var sessionsCloseHelp = topic{
 	summary: "Close sessions, and release everything they hold",
 	usage:   []string{"sessions close ID", "sessions close [--holder NAME] [--older TIME]"},
 	examples: []string{
-		"Release the locks of a dead worker at once",
+		"Release the locks of a dead worker",
 		"phononctl sessions close 2e56571d60610a58@us-east-1",
 		"Close the sessions that a machine has leaked",
 		"phononctl sessions close --holder 10.0.0.7 --older 1h",
@@ -71,7 +71,7 @@ func (a *app) closeSessions(ctx context.Context, filter sessionFilter, yes bool)
 	for batch := range slices.Chunk(list, closeBatch) {
 		pipeline := a.client.Redis().Pipeline()
 		for _, s := range batch {
-			pipeline.Do(ctx, "SESSION.CLOSE", s.ID)
+			pipeline.Do(ctx, "SESSION.CLOSE", s.ID, "FORCE")
 		}
 		replies, err := pipeline.Exec(ctx)
 		for _, reply := range replies {

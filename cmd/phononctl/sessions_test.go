@@ -47,11 +47,32 @@ func TestAdviceForFullMemoryLeadsToLeakedSessions(t *testing.T) {
 	}
 }
 
+func TestClosingASessionStartsItsLockDelays(t *testing.T) {
+	t.Parallel()
+	r := newLockHarness(t)
+	ctx, c := t.Context(), r.client.Redis()
+	for _, key := range []string{"by-id", "by-holder"} {
+		id, err := c.Do(ctx, "SESSION.OPEN", 3600_000, "NAME", key).Text()
+		mustSucceed(t, err)
+		mustSucceed(t, c.Do(ctx, "LOCK.ACQUIRE", key, "first", 0, "SESSION", id, "DELAY", 3600_000).Err())
+		selection := map[string]string{"by-id": id, "by-holder": "--holder=" + key}[key]
+		if code, _, stderr := run("--addr", r.addr, "sessions", "close", selection, "--yes"); code != exitOK {
+			t.Fatalf("%s: exit code %d: %s", key, code, stderr)
+		}
+		if l, err := r.client.Admin().Lock(ctx, key); err != nil || len(l.Holders) > 0 {
+			t.Errorf("%s: LOCK.INFO = %+v, %v; want a lock in its delay", key, l, err)
+		}
+		if err := c.Do(ctx, "LOCK.ACQUIRE", key, "next", 1000).Err(); err != redis.Nil {
+			t.Errorf("%s: LOCK.ACQUIRE during the delay: error %v, want nil as the reply", key, err)
+		}
+	}
+}
+
 func TestClosingOnlySomeSessionsHasItsOwnExitCode(t *testing.T) {
 	node := clienttest.Start(t, map[string]any{
-		"SESSION.LIST":     l{m{"id", "1f", "name", "app"}, m{"id", "2f", "name", "app"}},
-		"SESSION.CLOSE 1f": 1,
-		"SESSION.CLOSE 2f": clienttest.Error("NOPERM no permissions"),
+		"SESSION.LIST":           l{m{"id", "1f", "name", "app"}, m{"id", "2f", "name", "app"}},
+		"SESSION.CLOSE 1f FORCE": 1,
+		"SESSION.CLOSE 2f FORCE": clienttest.Error("NOPERM no permissions"),
 	})
 	expect(t, "", "sessions close --holder app --yes --addr "+node.Addr, exitPartial, "closed at least 1 of 2")
 }

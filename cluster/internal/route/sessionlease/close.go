@@ -1,6 +1,7 @@
 package sessionlease
 
 import (
+	"bytes"
 	"context"
 	"strconv"
 	"time"
@@ -15,8 +16,18 @@ var drainLimit = strconv.Itoa(fsm.DrainLimit)
 // drainPoll is how often a node checks whether a group has released all locks of a closed session.
 const drainPoll = 20 * time.Millisecond
 
+// reasonForced is the close reason for SESSION.CLOSE with FORCE, by which someone other than the holder ends a session.
+// The holder may still be at work, so the end is unclean, and starts the lock delays.
+const reasonForced = "it was closed by force"
+
 // CloseSession executes SESSION.CLOSE. It replies once everything that the session held is released.
 func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
+	reason := ""
+	if len(args) == 3 && bytes.EqualFold(args[2], []byte("FORCE")) {
+		reason = reasonForced
+	} else if len(args) > 2 {
+		return resp.ErrSyntax
+	}
 	ctx, cancel := s.withTimeout(c)
 	defer cancel()
 	id := string(args[1])
@@ -28,7 +39,7 @@ func (s *Sessions) CloseSession(c Conn, args [][]byte) resp.Value {
 	reply, draining := resp.Int(0), []string(nil)
 	switch h, errReply := s.authorize(ctx, c, id); {
 	case !errReply.IsError():
-		reply, draining = s.closeEverywhere(ctx, h, "", "")
+		reply, draining = s.closeEverywhere(ctx, h, reason, "")
 		if !reply.IsError() || isUnknown(reply) { // the client has given the session up, so let it expire
 			s.bindings.drop(s.bindings.find(id, h.bound))
 		}

@@ -39,7 +39,7 @@ func Commands(sessions func() *Sessions) []redisproto.Command {
 			"Opens a session and returns its id.", (*Sessions).Open),
 		row("keepalive", -2, "O(1)", "id [CONN]",
 			"Renews a session. Returns its TTL and the number of grants that it has lost.", (*Sessions).KeepAlive),
-		row("close", 2, "O(M)", "id",
+		row("close", -2, "O(M)", "id [FORCE]",
 			"Closes a session and releases its grants. Returns 1, or 0 if it does not exist.", (*Sessions).CloseSession),
 		row("info", 2, "O(M)", "id", "Describes a session and the grants that it holds.", (*Sessions).Info),
 		list,
