@@ -136,6 +136,11 @@ class ServersTest(Case):
         self.assertEqual(sender.wait(TIMEOUT), 0, self.log.read_text())
         self.assert_stored_after(self.start("rq", "worker", "--burst", "--url", self.url, self.name), 3)
 
-    def test_exit_logs_the_updates_that_it_loses(self) -> None:
-        lines = list(iter(self.program("loses", self.name).line, None))
-        self.assertEqual(lines[-1], f"exiting with 1 unmerged updates, which are lost: phonon_Update.{self.name}.x")
+    def test_exit_that_loses_updates_fails_unless_the_program_has_got_the_error(self) -> None:
+        for ending, status in ("exit", 1), ("child", 1), ("close", 0):
+            with self.subTest(ending):
+                program = self.program("loses", self.name, ending)
+                self.assertEqual(list(iter(program.line, None))[-2:], [
+                    f"exiting with 1 unmerged updates, which are lost: phonon_Update.{self.name}.x",
+                    "an earlier exit handler has run"])
+                self.assertEqual(program.wait(), status)

@@ -1,14 +1,33 @@
-"""Exits with an update that cannot be merged, and prints its log. Argument: the collection."""
+"""Exits with an update that cannot be merged, and prints its log. Arguments: the collection, and how it ends."""
 
+import atexit
 import logging
+import multiprocessing
 import os
 import sys
+from contextlib import suppress
 
-import phonond
+atexit.register(logging.error, "an earlier exit handler has run")
+
+import phonond  # noqa: E402
+
+
+def lose() -> None:
+    global process, cache
+    process, cache = phonond.Process(), phonond.LruCache()
+    update = phonond.Update(process, collection=sys.argv[1])
+    cache.set("x", update)
+    update.doc["unencodable"] = object()
+
 
 logging.basicConfig(stream=sys.stdout, level=logging.ERROR, format="%(message)s")
 phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
-process, cache = phonond.Process(), phonond.LruCache()
-update = phonond.Update(process, collection=sys.argv[1])
-cache.set("x", update)
-update.doc["unencodable"] = object()
+if sys.argv[2] == "child":
+    child = multiprocessing.get_context("fork").Process(target=lose)
+    child.start()
+    child.join()
+    sys.exit(child.exitcode)
+lose()
+if sys.argv[2] == "close":
+    with suppress(phonond.EncodingError):
+        process.close()

@@ -1,6 +1,7 @@
 """Flushes caches and aggregators when the program, or a worker that a framework has forked, exits or gets SIGTERM."""
 
 import atexit
+import ctypes
 import importlib
 import logging
 import os
@@ -28,6 +29,8 @@ LOGGED_LOSSES = 20
 
 
 class Outbox(Protocol):
+    session: Session
+
     def flush_caches(self) -> None:
         """Flushes, and leaves the process usable."""
 
@@ -49,6 +52,7 @@ class Process(Protocol):
 
 class Aggregator(Protocol):
     name: str
+    _closed: bool
 
     def _exit(self, close: bool) -> None:
         """Flushes, and closes if close is set."""
@@ -62,6 +66,7 @@ _sessions: "weakref.WeakSet[Session]" = weakref.WeakSet()
 _checked_pid = 0
 _os_exit: Optional[Callable[[int], NoReturn]] = None  # the function that _exit has replaced
 _ending = False
+_failed = False  # whether the flush at exit has lost data
 _c_handler: Any = None  # keeps the callback alive
 
 
@@ -86,11 +91,11 @@ def watch_child() -> None:
 
     A child of multiprocessing drops all finalizers when it starts, so call this on every use.
     """
-    global _checked_pid, _os_exit
+    global _checked_pid
     termination.install()
     termination.watch()
-    if _os_exit is None and any(name in sys.modules for name in EXITING_DIRECTLY):
-        _os_exit, os._exit = os._exit, _exit
+    if any(name in sys.modules for name in EXITING_DIRECTLY):
+        _replace_os_exit()
     if _checked_pid == os.getpid():
         return
     if "celery.worker" in sys.modules:
@@ -114,11 +119,29 @@ def _watch_uwsgi_worker() -> None:
     uWSGI runs Python's atexit in such a handler too. With lazy-apps, OpenSSL's runs earlier, so a flush would crash.
     """
     global _c_handler
-    import ctypes
     _c_handler = ctypes.CFUNCTYPE(None, ctypes.c_void_p)(lambda _: _end())
+    _at_c_exit(_c_handler, 0)
+
+
+def _at_c_exit(function: Any, argument: int) -> None:
     register = getattr(ctypes.CDLL(None), "__cxa_atexit", None)
     if register is not None:
-        register(_c_handler, None, None)
+        register(function, ctypes.c_void_p(argument), None)
+
+
+def _fail() -> None:
+    """Makes the exit status 1. An exit handler cannot change it, and must let the remaining handlers run."""
+    global _failed
+    _failed = True
+    _replace_os_exit()
+    if os.name == "posix":
+        _at_c_exit(ctypes.CDLL(None)._exit, 1)
+
+
+def _replace_os_exit() -> None:
+    global _os_exit
+    if _os_exit is None:
+        _os_exit, os._exit = os._exit, _exit
 
 
 def _exit(status: int) -> NoReturn:
@@ -134,7 +157,7 @@ def _exit(status: int) -> NoReturn:
             else:
                 _end()
     finally:
-        _os_exit(status)
+        _os_exit(status or int(_failed))
 
 
 def _end_celery_child(**_: Any) -> None:
@@ -165,6 +188,9 @@ def _application_threads() -> List[threading.Thread]:
 def _end(close: bool = True) -> None:
     termination.exiting = True
     forks.check()
+    # If the program has closed one itself, it has got the error, and may have saved the data elsewhere.
+    outboxes = [each for each in _outboxes() if not each.session.closed]
+    aggregators = [each for each in list(_aggregators) if not each._closed]
     try:
         if termination.requested:  # time is short, so a slow database must not delay any merge
             _merge_everything()
@@ -174,6 +200,8 @@ def _end(close: bool = True) -> None:
         _log_losses()
         if close:
             termination.finish()
+            if any(each.unmerged() for each in outboxes) or any(each._unsent() for each in aggregators):
+                _fail()
 
 
 def _end_everything(close: bool) -> None:
