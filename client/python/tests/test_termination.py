@@ -33,6 +33,10 @@ class TerminationTest(Case):
     def test_gevent_may_patch_after_the_import(self) -> None:
         self.assertEqual(self.terminate("only_imports_and_then_patches"), (-signal.SIGTERM, 10))
 
+    def test_daemon_may_close_all_descriptors_after_the_import(self) -> None:
+        for behaviour in "only_imports_and_closes_descriptors", "only_imports_until_it_has_closed_descriptors":
+            self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
+
     def test_import_leaves_the_default_action_in_place(self) -> None:
         self.assertEqual(self.terminate("only_imports_and_replaces_the_default"), (3, 10))
         self.assertEqual(self.terminate("only_imports_and_is_stuck_in_c_without_work"), (-signal.SIGTERM, 0))

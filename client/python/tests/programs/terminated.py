@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 import sys
+import tempfile
 import threading
 import time
 from typing import Any
@@ -187,6 +188,26 @@ def only_imports_and_replaces_the_default() -> None:
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
     assert signal.signal(signal.SIGTERM, lambda *_: sys.exit(3)) is signal.SIG_DFL
     only_imports()
+
+
+def close_descriptors() -> None:
+    """Does what a daemon does at its start."""
+    os.closerange(3, 1024)
+    signal.signal(signal.SIGHUP, lambda *_: None)
+    files = [tempfile.TemporaryFile() for _ in range(10)]
+    signal.raise_signal(signal.SIGHUP)
+    assert not any(os.fstat(each.fileno()).st_size for each in files)
+
+
+def only_imports_and_closes_descriptors() -> None:
+    close_descriptors()
+    only_imports_and_is_stuck_in_c()
+
+
+def only_imports_until_it_has_closed_descriptors() -> None:
+    close_descriptors()
+    configure()
+    is_stuck_in_c()
 
 
 def only_imports_and_is_stuck_in_c_without_work() -> None:

@@ -17,7 +17,7 @@ import time
 import traceback
 from contextlib import suppress
 from types import FrameType
-from typing import Callable, NoReturn, Optional, Tuple
+from typing import Callable, Dict, NoReturn, Optional, Tuple
 
 from .background import start_thread
 from .claims import Latch
@@ -38,6 +38,10 @@ UNWIND_TIME = 2.0
 QUESTIONS = 10
 
 STATUS = 128 + signal.SIGTERM
+
+# A daemon closes all descriptors after its imports, and Python goes on writing signals to the same number. So that is
+# one which the next files do not get.
+FIRST_DESCRIPTOR = 900
 
 # Unlike signal.signal, these work in any thread, and leave Python's handler as it is. None is the default action.
 _get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
@@ -69,6 +73,8 @@ class Termination:
         self._flush = flush
         self._on_timeout = on_timeout
         self._sockets: Optional[Tuple[socket.socket, socket.socket]] = None  # Python writes each signal to the second
+        self._files: Dict[int, object] = {}  # what their descriptors referred to at first
+        self._wakeup = -1  # the descriptor that Python was last given
         self._inactive: Optional[int] = None  # the C function by which Python handles signals
         self._hidden = _HiddenHandler()
         self._hidden.handle = self._handle
@@ -144,14 +150,34 @@ class Termination:
         """Lets the thread learn of signals, and ask the main thread about them."""
         if _has_default(signal.SIGURG) or signal.getsignal(signal.SIGURG) == self._answer:
             signal.signal(signal.SIGURG, self._answer)
-            _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
+            self._set_wakeup(self._socket_pair()[1].fileno())
+
+    def _set_wakeup(self, new: int) -> None:
+        """A process has only one such descriptor, so an event loop's stays."""
+        current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
+        if current not in (-1, self._wakeup, new):
+            signal.set_wakeup_fd(current)
+        self._wakeup = new
 
     def _socket_pair(self) -> Tuple[socket.socket, socket.socket]:
         with self._changing:
+            if self._sockets is not None and any(_file(each) != file for each, file in self._files.items()):
+                self._drop_sockets()
             if self._sockets is None:
-                self._sockets = _, wakeup = socket.socketpair()
+                signals, wakeup = map(_renumbered, socket.socketpair())
                 wakeup.setblocking(False)
+                self._files = {each.fileno(): _file(each.fileno()) for each in (signals, wakeup)}
+                self._sockets = signals, wakeup
             return self._sockets
+
+    def _drop_sockets(self) -> None:
+        """Closes them, unless the program has done so, and may have given their descriptors to other files."""
+        sockets, self._sockets = self._sockets, None
+        for each in sockets or ():
+            if _file(each.fileno()) == self._files.get(each.fileno()):
+                each.close()
+            else:
+                each.detach()
 
     def finish(self) -> None:
         """Dies of the signal, if that has arrived."""
@@ -221,16 +247,14 @@ class Termination:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
     def _in_child(self) -> None:
-        sockets, self._sockets = self._sockets, None
         self._reset()
         if self._is_handler():
             self._deactivate()
-        if sockets is not None:
-            _replace_wakeup_fd(sockets[1].fileno(), -1)
+        if self._sockets is not None:
+            self._set_wakeup(-1)
             if signal.getsignal(signal.SIGURG) == self._answer:
                 signal.signal(signal.SIGURG, signal.SIG_DFL)
-            for each in sockets:
-                each.close()
+            self._drop_sockets()
         self._unblock()
 
 
@@ -242,11 +266,23 @@ def _has_default(number: int) -> bool:
     return signal.getsignal(number) == signal.SIG_DFL and not _get_c_handler(number)
 
 
-def _replace_wakeup_fd(expected: int, new: int) -> None:
-    """A process has only one such descriptor, so an event loop's stays."""
-    current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
-    if current not in (expected, new):
-        signal.set_wakeup_fd(current)
+def _file(descriptor: int) -> Optional[Tuple[int, int]]:
+    """Identifies what a descriptor refers to. Returns None if it is closed."""
+    try:
+        status = os.fstat(descriptor)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
+
+
+def _renumbered(original: socket.socket) -> socket.socket:
+    import fcntl  # Windows lacks it
+    try:
+        descriptor = fcntl.fcntl(original, fcntl.F_DUPFD_CLOEXEC, FIRST_DESCRIPTOR)
+    except OSError:  # the limit of open files is lower
+        return original
+    original.close()
+    return socket.socket(fileno=descriptor)
 
 
 def _ends_child(frame: Optional[FrameType]) -> bool:
