@@ -359,7 +359,7 @@ class Update:
         if not names or self._writes_itself() or self._kind().merges_in_loop:
             return None
         # A trial must not reach objects that the copies would share, such as a message that merge acknowledges.
-        plain = self._plain_attributes()
+        plain = unstored.plain_copies(own)
         return unstored.find(self, {**dict.fromkeys(own), **plain}, [name for name in names if name in plain])
 
     def _prefix(self) -> str:

@@ -125,6 +125,13 @@ class VersionsTest(EventsCase):
                                        state=lambda update: {"views": update.views})
         self.assertEqual(behind_a_field.views, 3)
 
+    def test_container_that_cannot_be_copied_is_accepted(self) -> None:
+        class Settings(Dict[str, int]):
+            def __init__(self) -> None:
+                self.lock = threading.Lock()
+
+        self.set_with("settings", Settings(), lambda ours, theirs: ours)
+
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])
         for each in self.held(self.new(5), self.old(retired)):

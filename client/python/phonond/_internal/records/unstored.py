@@ -7,10 +7,21 @@ from datetime import date, timedelta
 from numbers import Number
 from typing import Any, Iterable, Optional
 
+from .attributes import is_plain
 from .payloads import Record, State
 
 # The numbers from which values are made up. They are valid years too.
 _LOW, _HIGH = 1009, 2003
+
+
+def plain_copies(attributes: State) -> State:
+    """Returns copies of the attributes that are plain data."""
+    copies = {}
+    for name, value in attributes.items():
+        with suppress(Exception):  # a subclass of dict may hold a lock, and a container may contain itself
+            if is_plain(value):
+                copies[name] = copy.deepcopy(value)
+    return copies
 
 
 def find(update: Record, attributes: State, names: Iterable[str]) -> Optional[str]:
