@@ -48,7 +48,7 @@ def configure(
 def _set_default(client: Client) -> Client:
     global connection
     connection = client
-    exits.termination.install()  # the import and the processes may be in other threads, which cannot
+    exits.termination.install()  # the program may create its processes in other threads, which cannot
     return client
 
 

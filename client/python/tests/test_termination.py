@@ -1,8 +1,6 @@
 """Tests what SIGTERM does to a program."""
 
 import signal
-import unittest
-from importlib.util import find_spec
 from typing import Tuple
 
 from .harness import Case
@@ -24,22 +22,6 @@ class TerminationTest(Case):
 
     def test_flush_at_exit_is_not_cut_short(self) -> None:
         self.assertEqual(self.terminate("stores_slowly"), (-signal.SIGTERM, 10))
-
-    def test_program_flushes_if_its_main_thread_only_imports_the_package(self) -> None:
-        for behaviour in "only_imports", "only_imports_and_is_stuck_in_c":
-            self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
-
-    @unittest.skipUnless(find_spec("gevent"), "gevent is not built for the newest Python")
-    def test_gevent_may_patch_after_the_import(self) -> None:
-        self.assertEqual(self.terminate("only_imports_and_then_patches"), (-signal.SIGTERM, 10))
-
-    def test_daemon_may_close_all_descriptors_after_the_import(self) -> None:
-        for behaviour in "only_imports_and_closes_descriptors", "only_imports_until_it_has_closed_descriptors":
-            self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
-
-    def test_import_leaves_the_default_action_in_place(self) -> None:
-        self.assertEqual(self.terminate("only_imports_and_replaces_the_default"), (3, 10))
-        self.assertEqual(self.terminate("only_imports_and_is_stuck_in_c_without_work"), (-signal.SIGTERM, 0))
 
     def test_program_with_nothing_to_flush_dies_at_once(self) -> None:
         self.assertEqual((self.terminate("holds_only_a_lock"), self.running.line()), ((-signal.SIGTERM, 0), None))

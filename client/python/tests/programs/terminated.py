@@ -2,12 +2,10 @@
 
 import asyncio
 import ctypes
-import importlib
 import os
 import signal
 import socket
 import sys
-import tempfile
 import threading
 import time
 from typing import Any
@@ -15,15 +13,11 @@ from typing import Any
 import phonond
 import phonond.asyncio
 
-BLOCK = f"echo working; while kill -0 {os.getpid()}; do sleep 0.1; done 2>/dev/null".encode()
-
 collection, behaviour = sys.argv[1:]
-if behaviour.endswith("patches"):
-    importlib.import_module("gevent.monkey").patch_all()
 phonond._internal.updates.checkpoints.DELAY = 600
 phonond._internal.runtime.termination.UNWIND_TIME = 0.5
 socket.setdefaulttimeout(0.1 if behaviour.endswith("socket_timeout") else None)
-client = phonond.Client(os.environ["PHONOND_NODES"].split(), db=1)
+client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 cache = phonond.LruCache()
 
 
@@ -33,10 +27,6 @@ class Views(phonond.Update):
 
     def execute(self) -> None:
         client.incrby(collection, self.doc["n"])
-
-
-def configure() -> None:
-    phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 
 
 def fill() -> None:
@@ -112,7 +102,7 @@ def forks_a_child_with_threads() -> None:
 
 
 def is_stuck_in_c_without_work() -> None:
-    ctypes.CDLL(None).system(BLOCK)
+    ctypes.CDLL(None).system(f"echo working; while kill -0 {os.getpid()}; do sleep 0.1; done 2>/dev/null".encode())
 
 
 def sets_while_an_aggregator_closes() -> None:
@@ -164,56 +154,4 @@ def terminates_a_child() -> None:
     handles_the_first_signal()
 
 
-def fill_in_a_thread() -> None:
-    thread = threading.Thread(target=lambda: (configure(), fill()))
-    thread.start()
-    thread.join()
-
-
-def only_imports() -> None:
-    fill_in_a_thread()
-    wait()
-
-
-def only_imports_and_is_stuck_in_c() -> None:
-    fill_in_a_thread()
-    is_stuck_in_c_without_work()
-
-
-def only_imports_and_then_patches() -> None:
-    only_imports()
-
-
-def only_imports_and_replaces_the_default() -> None:
-    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
-    assert signal.signal(signal.SIGTERM, lambda *_: sys.exit(3)) is signal.SIG_DFL
-    only_imports()
-
-
-def close_descriptors() -> None:
-    """Does what a daemon does at its start."""
-    os.closerange(3, 1024)
-    signal.signal(signal.SIGHUP, lambda *_: None)
-    files = [tempfile.TemporaryFile() for _ in range(10)]
-    signal.raise_signal(signal.SIGHUP)
-    assert not any(os.fstat(each.fileno()).st_size for each in files)
-
-
-def only_imports_and_closes_descriptors() -> None:
-    close_descriptors()
-    only_imports_and_is_stuck_in_c()
-
-
-def only_imports_until_it_has_closed_descriptors() -> None:
-    close_descriptors()
-    configure()
-    is_stuck_in_c()
-
-
-def only_imports_and_is_stuck_in_c_without_work() -> None:
-    ctypes.PyDLL(None).system(BLOCK)  # holds the GIL, so no thread could end the program
-
-
-if not behaviour.startswith("only_imports"):
-    configure()
 globals()[behaviour]()

@@ -6,7 +6,6 @@ blocked in a C library, where Python runs no handler.
 """
 
 import ctypes
-import importlib
 import logging
 import os
 import signal
@@ -17,7 +16,7 @@ import time
 import traceback
 from contextlib import suppress
 from types import FrameType
-from typing import Callable, Dict, NoReturn, Optional, Tuple
+from typing import Callable, NoReturn, Optional, Tuple
 
 from .background import start_thread
 from .claims import Latch
@@ -39,25 +38,9 @@ QUESTIONS = 10
 
 STATUS = 128 + signal.SIGTERM
 
-# A daemon closes all descriptors after its imports, and Python goes on writing signals to the same number. So that is
-# one which the next files do not get.
-FIRST_DESCRIPTOR = 900
-
 # Unlike signal.signal, these work in any thread, and leave Python's handler as it is. None is the default action.
 _get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
 _set_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)(("PyOS_setsig", ctypes.pythonapi))
-
-# The C part of the module signal, which passes handlers as they are, where that module converts integers.
-_signal = importlib.import_module("_signal")
-
-
-class _HiddenHandler(int):
-    """A handler that the module signal reports as SIG_DFL, because it is the integer 0."""
-
-    handle: Callable[[int, Optional[FrameType]], None]
-
-    def __call__(self, number: int, frame: Optional[FrameType]) -> None:
-        self.handle(number, frame)
 
 
 class Termination:
@@ -73,11 +56,7 @@ class Termination:
         self._flush = flush
         self._on_timeout = on_timeout
         self._sockets: Optional[Tuple[socket.socket, socket.socket]] = None  # Python writes each signal to the second
-        self._files: Dict[int, object] = {}  # what their descriptors referred to at first
-        self._wakeup = -1  # the descriptor that Python was last given
         self._inactive: Optional[int] = None  # the C function by which Python handles signals
-        self._hidden = _HiddenHandler()
-        self._hidden.handle = self._handle
         self._reset()
         self._possible = hasattr(os, "register_at_fork")
         if self._possible:
@@ -89,21 +68,9 @@ class Termination:
         self.sealed = False  # whether the last flush has begun, after which no Process may be created
         self.flushing = threading.RLock()  # a second flush would find nothing left, and end the program mid-store
         self._installed = False
-        self._changing = threading.RLock()
+        self._creating = threading.RLock()
         self._watching = threading.Lock()
         self._answered = Latch()
-
-    def install_hidden(self) -> None:
-        """Like install, at import, for a program that uses the package only in other threads.
-
-        The program may not have set up its own handler yet, and may do so only in place of the default, or call the
-        previous handler from its own. So it must still see the default.
-        """
-        if self._possible and self._is_free():
-            with suppress(ValueError):  # this is not the main thread of the main interpreter
-                _signal.signal(signal.SIGTERM, self._hidden)
-                self._deactivate()
-                self._listen()
 
     def install(self) -> None:
         """Installs the handler. It does nothing outside the main thread, or if anything else handles the signal.
@@ -112,72 +79,33 @@ class Termination:
         """
         if self._installed or not self._possible or threading.current_thread() is not threading.main_thread():
             return
-        with self._changing:
-            if self._is_free():
-                signal.signal(signal.SIGTERM, self._handle)
-                if not self._watching.locked():
-                    self._deactivate()
-        if self._is_handler():
+        if "uwsgi" not in sys.modules and _has_default(signal.SIGTERM):
+            signal.signal(signal.SIGTERM, self._handle)
+            self._deactivate()
+        if signal.getsignal(signal.SIGTERM) == self._handle:
             self._installed = True
-            self._listen()
+            if _has_default(signal.SIGURG):
+                signal.signal(signal.SIGURG, self._answer)
+                _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
 
     def watch(self) -> None:
         """Starts the thread and activates the handler, if that is installed. Any thread may call it."""
-        if self._inactive is None or not self._watching.acquire(blocking=False):
-            return
-        signals, wakeup = self._socket_pair()
-        signals = socket.socket(fileno=signals.detach())  # gevent may have replaced the class since the import
-        signals.setblocking(True)  # whatever the program's default timeout
-        self._sockets = signals, wakeup
-        start_thread("termination", self._watch)
-        with self._changing:
-            if self._is_handler() and not _get_c_handler(signal.SIGTERM):
+        if self._inactive is not None and self._watching.acquire(blocking=False):
+            self._socket_pair()
+            start_thread("termination", self._watch)
+            if signal.getsignal(signal.SIGTERM) == self._handle and not _get_c_handler(signal.SIGTERM):
                 _set_c_handler(signal.SIGTERM, self._inactive)
-
-    def _is_free(self) -> bool:
-        """Whether SIGTERM has no handler, or the hidden one."""
-        return ("uwsgi" not in sys.modules and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
-                and _get_c_handler(signal.SIGTERM) in (None, self._inactive))
-
-    def _is_handler(self) -> bool:
-        handler = _signal.getsignal(signal.SIGTERM)
-        return handler is self._hidden or bool(handler == self._handle)
 
     def _deactivate(self) -> None:
         self._inactive = _set_c_handler(signal.SIGTERM, None) or self._inactive
 
-    def _listen(self) -> None:
-        """Lets the thread learn of signals, and ask the main thread about them."""
-        if _has_default(signal.SIGURG) or signal.getsignal(signal.SIGURG) == self._answer:
-            signal.signal(signal.SIGURG, self._answer)
-            self._set_wakeup(self._socket_pair()[1].fileno())
-
-    def _set_wakeup(self, new: int) -> None:
-        """A process has only one such descriptor, so an event loop's stays."""
-        current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
-        if current not in (-1, self._wakeup, new):
-            signal.set_wakeup_fd(current)
-        self._wakeup = new
-
     def _socket_pair(self) -> Tuple[socket.socket, socket.socket]:
-        with self._changing:
-            if self._sockets is not None and any(_file(each) != file for each, file in self._files.items()):
-                self._drop_sockets()
+        with self._creating:
             if self._sockets is None:
-                signals, wakeup = map(_renumbered, socket.socketpair())
+                self._sockets = signals, wakeup = socket.socketpair()
+                signals.setblocking(True)  # whatever the program's default timeout
                 wakeup.setblocking(False)
-                self._files = {each.fileno(): _file(each.fileno()) for each in (signals, wakeup)}
-                self._sockets = signals, wakeup
             return self._sockets
-
-    def _drop_sockets(self) -> None:
-        """Closes them, unless the program has done so, and may have given their descriptors to other files."""
-        sockets, self._sockets = self._sockets, None
-        for each in sockets or ():
-            if _file(each.fileno()) == self._files.get(each.fileno()):
-                each.close()
-            else:
-                each.detach()
 
     def finish(self) -> None:
         """Dies of the signal, if that has arrived."""
@@ -221,7 +149,8 @@ class Termination:
         The program's own handler may have taken it, and put this one back. The main thread handles SIGURG after
         SIGTERM, so its answer shows that no handler is pending.
         """
-        if not self.requested and self._is_handler() and signal.getsignal(signal.SIGURG) == self._answer:
+        handlers = signal.getsignal(signal.SIGTERM), signal.getsignal(signal.SIGURG)
+        if not self.requested and handlers == (self._handle, self._answer):
             self._answered = Latch()
             if not any(self._ask() for _ in range(QUESTIONS)):
                 self.requested = True
@@ -247,14 +176,16 @@ class Termination:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
     def _in_child(self) -> None:
+        sockets, self._sockets = self._sockets, None
         self._reset()
-        if self._is_handler():
+        if signal.getsignal(signal.SIGTERM) == self._handle:
             self._deactivate()
-        if self._sockets is not None:
-            self._set_wakeup(-1)
+        if sockets is not None:
+            _replace_wakeup_fd(sockets[1].fileno(), -1)
             if signal.getsignal(signal.SIGURG) == self._answer:
                 signal.signal(signal.SIGURG, signal.SIG_DFL)
-            self._drop_sockets()
+            for each in sockets:
+                each.close()
         self._unblock()
 
 
@@ -266,23 +197,11 @@ def _has_default(number: int) -> bool:
     return signal.getsignal(number) == signal.SIG_DFL and not _get_c_handler(number)
 
 
-def _file(descriptor: int) -> Optional[Tuple[int, int]]:
-    """Identifies what a descriptor refers to. Returns None if it is closed."""
-    try:
-        status = os.fstat(descriptor)
-    except OSError:
-        return None
-    return status.st_dev, status.st_ino
-
-
-def _renumbered(original: socket.socket) -> socket.socket:
-    import fcntl  # Windows lacks it
-    try:
-        descriptor = fcntl.fcntl(original, fcntl.F_DUPFD_CLOEXEC, FIRST_DESCRIPTOR)
-    except OSError:  # the limit of open files is lower
-        return original
-    original.close()
-    return socket.socket(fileno=descriptor)
+def _replace_wakeup_fd(expected: int, new: int) -> None:
+    """A process has only one such descriptor, so an event loop's stays."""
+    current = signal.set_wakeup_fd(new, warn_on_full_buffer=False)
+    if current != expected:
+        signal.set_wakeup_fd(current)
 
 
 def _ends_child(frame: Optional[FrameType]) -> bool:

@@ -277,4 +277,3 @@ def _log_losses() -> None:
 
 
 termination = Termination(_has_work, flush=_end, on_timeout=_log_losses)
-termination.install_hidden()
