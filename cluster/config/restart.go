@@ -37,7 +37,7 @@ func (c *Config) withoutMirrorCredentials() *Config {
 		m.Username = ""
 		m.Password = ""
 		m.PasswordFile = ""
-		m.TLS = MirrorTLS{declined: m.TLS.declined}
+		m.TLS = MirrorTLS{}
 		bare.Mirror[region] = m
 	}
 	return &bare

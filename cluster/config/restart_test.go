@@ -16,6 +16,7 @@ func TestAwaitingRestartOmitsWhatIsReloaded(t *testing.T) {
 		{key: "resp.tls.client_ca", was: "a", is: "b"},
 		{key: "resp.tls.client_ca", is: "b", want: "resp.tls.client_ca"},
 		{key: "mirror", was: "{east: {addresses: [a]}}", is: "{east: {addresses: [a], username: u, password: p}}"},
+		{key: "mirror", was: "{east: {addresses: [a], tls: {enabled: false}}}", is: "{east: {addresses: [a], tls: {enabled: true}}}"},
 		{key: "mirror", was: "{east: {addresses: [a]}}", is: "{east: {addresses: [b]}}", want: "mirror"},
 	} {
 		with := func(text string) *Config {

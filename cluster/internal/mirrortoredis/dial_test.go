@@ -52,3 +52,15 @@ func TestPlaintextGoesOnlyToPrivateAddresses(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewalAllowsAndForbidsPublicPlaintext(t *testing.T) {
+	t.Parallel()
+	m := new(mirror)
+	for _, allowed := range []bool{true, false} {
+		m.cfg.Target.PublicPlaintext = !allowed
+		m.Renew(&Target{PublicPlaintext: allowed})
+		if err := m.target().checkPlaintext("203.0.113.5:6379"); (err == nil) != allowed {
+			t.Errorf("error = %v, want plaintext to be allowed: %t", err, allowed)
+		}
+	}
+}

@@ -149,8 +149,8 @@ type Mirror interface {
 	Verify()
 	// Verified returns the last comparison of each group that this node has compared.
 	Verified() (list []Comparison)
-	// Renew replaces the user name, password and TLS configuration for new connections.
-	Renew(username, password string, conf *tls.Config)
+	// Renew replaces the user name, password and TLS settings for new connections with those of t.
+	Renew(t *Target)
 	// Close stops copying. A transaction that was sent may or may not be executed. Another node takes
 	// over.
 	Close()
@@ -176,10 +176,11 @@ type mirror struct {
 type credentials struct {
 	username, password string
 	tls                *tls.Config
+	publicPlaintext    bool
 }
 
-func (m *mirror) Renew(username, password string, conf *tls.Config) {
-	m.credentials.Store(&credentials{username: username, password: password, tls: conf})
+func (m *mirror) Renew(t *Target) {
+	m.credentials.Store(&credentials{username: t.Username, password: t.Password, tls: t.TLS, publicPlaintext: t.PublicPlaintext})
 }
 
 // target returns the target with the current credentials.
@@ -189,6 +190,7 @@ func (m *mirror) target() *Target {
 		t.Username = l.username
 		t.Password = l.password
 		t.TLS = l.tls
+		t.PublicPlaintext = l.publicPlaintext
 	}
 	return &t
 }

@@ -61,7 +61,7 @@ func (n *Node) Renew(conf *config.Config) error {
 	// The addresses change only with a restart. Until then, the old Redis must not get another one's credentials.
 	inUse := func(addr string) bool { return slices.Contains(n.replicas.MirrorTarget.Addresses, addr) }
 	if n.replicas.Mirror != nil && mirrorConf != nil && slices.ContainsFunc(mirrorConf.Addresses, inUse) {
-		n.replicas.Mirror.Renew(mirrorConf.Username, mirrorConf.Password.Reveal(), mirrorTLS)
+		n.replicas.Mirror.Renew(mirrorTarget(conf.Region, mirrorConf, mirrorTLS))
 	}
 	return nil
 }
