@@ -15,14 +15,15 @@ import (
 func persistenceCommands() []Command {
 	const admin = command.Local | command.NoScript | command.Admin
 	const aboutMaster = "NO ONE"
-	const aboutSave = "Always fails: every acknowledged write is on disk, and phononctl backup writes a file."
 	return []Command{
 		categories(newCommand("lastsave", 1, anyState|command.Fast, lastSave, "1.0.0", "O(1)", "",
 			"Returns the current time: every acknowledged write is on disk."),
 			"admin", "dangerous"),
-		newCommand("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "", aboutSave).
+		newCommand("save", 1, admin|command.NoMulti, save, "1.0.0", "O(1)", "",
+			"Always fails: every acknowledged write is on disk, and phononctl backup writes a file.").
 			Unaudited(),
-		newCommand("bgsave", -1, admin, save, "1.0.0", "O(1)", "[SCHEDULE]", aboutSave).
+		newCommand("bgsave", -1, admin, save, "1.0.0", "O(1)", "[SCHEDULE]",
+			"Always fails: every acknowledged write is on disk, and phononctl backup writes a file.").
 			Unaudited(),
 		newCommand("bgrewriteaof", 1, admin, bgrewriteaof, "1.0.0", "O(1)", "",
 			"Does nothing: nodes compact their logs automatically.").
