@@ -103,7 +103,8 @@ func (d *drill) create(ctx context.Context) error {
 	create := fmt.Sprintf("%s --set backup.min_interval=%v", d.manual.create[0], drillInterval)
 	var mirrors []string
 	for region, port := range mirrorPorts {
-		mirrors = append(mirrors, fmt.Sprintf(`%s: {addresses: ["%s%s:%d"], include: ["*"]}`, region, operator, domain, port))
+		const format = `%s: {addresses: ["%s%s:%d"], include: ["*"], tls: {enabled: false}}` // the subnet is not private
+		mirrors = append(mirrors, fmt.Sprintf(format, region, operator, domain, port))
 	}
 	create += " --set 'mirror={" + strings.Join(mirrors, ", ") + "}'"
 	if _, err := d.follow(ctx, append([]string{create}, d.setUp...)); err != nil {
