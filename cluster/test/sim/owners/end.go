@@ -28,16 +28,18 @@ func (a *application) abandon(s *session) (ended bool) {
 // close closes a session, and reports whether it is known to have ended.
 func (a *application) close(s *session) (ended bool) {
 	c := a.pooled(s)
+	args := []string{"SESSION.CLOSE", s.id}
 	if a.rng.IntN(8) == 0 {
 		c = a.dialAny(operator)
 		defer c.close()
+		args = append(args, "FORCE") // as phononctl does
 	}
 	if !s.spent && len(s.grants) > 0 {
 		a.leaveKeepAlives(s)
 	}
 	s.closing = true
 	migrated := a.watchMigrations()
-	r := a.do(c, "SESSION.CLOSE", s.id)
+	r := a.do(c, args...)
 	s.released = r.ok() && r.Int == 1 && !migrated()
 	if r.is("TIMEOUT") && strings.Contains(r.Str, "the session is closed") {
 		return true
