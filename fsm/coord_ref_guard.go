@@ -160,7 +160,8 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
 	case q.highest() > q.lastToken:
 		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
-	case q.queued && q.behind() && q.claimedAfter(q.seen.since):
+	// A worker whose claim has ended may have read the table at any time.
+	case q.queued && q.behind() && q.record.holder != nil && q.claimedAfter(q.seen.since):
 		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.resource.shellWord())
 	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
@@ -244,9 +245,10 @@ func (q *recordCheck) rule(v *view) ruling {
 		r.lastToken++ // so that no other table gets the same id
 		due.add(q.marks.tokenName, int64(r.lastToken))
 	}
-	// A claim that is too early to be refused must not hide the loss from later ones.
-	if q.queued && !q.behind() && v.wallNow()-q.marks.progress >= markRefresh {
-		due.add(markName(progressMark, q.marks.cluster.ID, v.machine().cfg.Group), v.wallNow())
+	// A claim that is too early to be refused must not hide the loss from later ones. Nor must a mark from a clock
+	// that was ahead.
+	if age := v.wallNow() - q.marks.progress; q.queued && !q.behind() && max(age, -age) >= markRefresh {
+		due.add(markName(progressMark, q.marks.cluster.ID, v.machine().cfg.Group), max(v.wallNow(), q.marks.progress+1))
 	}
 	r.progressed = q.marks.token != 0 && q.marks.progress > q.seen.progress
 	due = append(due, q.marks.routine(v.wallNow(), q.accepted)...)

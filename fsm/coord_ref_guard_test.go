@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/lineage"
@@ -492,6 +493,30 @@ func TestEarlierClaimIsNotRefusedAndHidesNoLoss(t *testing.T) {
 	wantOutcome(t, c.transact(old, "slow", claim.Elems[1].Int, "1"), "store")
 	c.otherGroup(0).flush(old, "idle", "2", "store")
 	c.flush(old, "a", "3", tableBehind)
+}
+
+func TestWorkerWhoseClaimHasEndedRaisesNoAlarm(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	c.progress(d, "a")
+	c.track("slow", "1", "NOCLAIM")
+	claim, old := c.claim("slow"), d.clone()
+	c.do("REF.YIELD", "slow", fmt.Sprint(claim.Elems[2].Int))
+	c.progress(d, "a")
+	wantOutcome(t, c.transact(old, "slow", claim.Elems[1].Int, "1"), "store")
+}
+
+func TestMarkFromAFastClockHidesNoLoss(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	c.progress(d, "a")
+	for name := range d.marks {
+		if strings.HasPrefix(name, progressMark) {
+			d.marks[name] += (24 * time.Hour).Milliseconds()
+		}
+	}
+	c.progress(d, "a")
+	backup := d.clone()
+	c.progress(d, "a")
+	c.flush(backup, "b", "1", tableBehind)
 }
 
 func TestSkippedMarksAndSeveralDatabasesAreNoLoss(t *testing.T) {

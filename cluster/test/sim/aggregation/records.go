@@ -135,7 +135,12 @@ func (c *recordWorker) check(resource string, generation, token int64, events []
 		v, err := c.call(do, "REF.GUARD", resource, generation, guard, strings.Join(marks, " "))
 		switch {
 		case strings.HasPrefix(v.Str, "MISMATCH "):
-			_, err = c.call(do, "REF.FAIL", resource, token, v.Str)
+			var failed resp.Value
+			failed, err = c.call(do, "REF.FAIL", resource, token, v.Str)
+			// The marks of a worker that has lost its claim may be outdated, and its refusal stops nobody.
+			if strings.Contains(v.Str, "has lost writes") && len(failed.Elems) == 0 {
+				break
+			}
 			if !table.sabotaged {
 				c.mismatches = append(c.mismatches, began)
 			} else if err == nil {
