@@ -102,7 +102,7 @@ func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 		p.confirm(sent) // a search for orphans that times out must not cost the session
 	}
 	if hasLosses || mayHaveOrphans {
-		if err := p.reconcile(conn, max(limit, time.Second)); err != nil {
+		if err := p.reconcile(conn, max(limit, min(time.Second, p.o.TTL/heartbeatsPerTTL))); err != nil {
 			return err
 		}
 	}
