@@ -132,6 +132,15 @@ class VersionsTest(EventsCase):
 
         self.set_with("settings", Settings(), lambda ours, theirs: ours)
 
+    def test_trials_do_not_work_on_all_of_a_large_attribute(self) -> None:
+        sizes = []
+
+        def note_size(ours: Any, theirs: Any) -> Any:
+            sizes.append(len(ours["regions"]))
+            return ours
+        self.set_with("tables", {"regions": dict.fromkeys(range(10000), "eu")}, note_size)
+        self.assertLess(max(sizes), 100)
+
     def test_retired_field_is_dropped(self) -> None:
         retired = self.variant(self.Old, retired_fields=["clicks"])
         for each in self.held(self.new(5), self.old(retired)):

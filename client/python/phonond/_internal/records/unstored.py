@@ -13,15 +13,30 @@ from .payloads import Record, State
 # The numbers from which values are made up. They are valid years too.
 _LOW, _HIGH = 1009, 2003
 
+# How many elements of a container take part in the trials, each of which copies all attributes.
+_ELEMENTS = 20
+
 
 def plain_copies(attributes: State) -> State:
-    """Returns copies of the attributes that are plain data."""
+    """Returns abridged copies of the attributes that are plain data."""
     copies = {}
     for name, value in attributes.items():
         with suppress(Exception):  # a subclass of dict may hold a lock, and a container may contain itself
             if is_plain(value):
-                copies[name] = copy.deepcopy(value)
+                copies[name] = _abridged(copy.deepcopy(value))
     return copies
+
+
+def _abridged(value: Any) -> Any:
+    if isinstance(value, dict):
+        for key in list(value)[_ELEMENTS:]:
+            del value[key]
+    while isinstance(value, (list, set, deque)) and len(value) > _ELEMENTS:
+        value.pop()
+    if isinstance(value, (dict, list)):
+        for each in value.values() if isinstance(value, dict) else value:
+            _abridged(each)
+    return value
 
 
 def find(update: Record, attributes: State, names: Iterable[str]) -> Optional[str]:
