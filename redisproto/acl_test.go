@@ -115,6 +115,35 @@ func TestACLChangesApplyToOpenConnections(t *testing.T) {
 	}
 }
 
+func TestRevocationEndsOnlyTheBlockedCommandsThatItForbids(t *testing.T) {
+	m := newMemBackend()
+	srv, addr := start(t, DefaultConfig(), m)
+	srv.ConfirmUsers()
+	converse(t, addr, lines("ACL SETUSER bob on >pw ~q ~secret +@all"))
+	admin, kept, popping, waiting := dial(t, addr), dial(t, addr), dial(t, addr), dial(t, addr)
+	kept.exchange(lines("AUTH bob pw", "BLPOP q 0"), "+OK\r\n")
+	popping.exchange(lines("AUTH bob pw", "BLPOP secret 0"), "+OK\r\n")
+	waiting.exchange(lines("AUTH bob pw", "WAIT 1 0"), "+OK\r\n")
+	eventually(t, "the clients to wait", func() bool { return m.waits() == 2 && srv.clients.blocked.Load() == 3 })
+
+	admin.exchange(lines("ACL SETUSER bob resetkeys ~q -wait"), "+OK\r\n")
+	popping.wantEnd()
+	waiting.wantEnd()
+	admin.exchange(lines("RPUSH q x"), ":1\r\n")
+	kept.want(popped)
+}
+
+func TestRevocationAppliesToAPausedCommand(t *testing.T) {
+	srv, addr := start(t, DefaultConfig(), newMemBackend())
+	srv.ConfirmUsers()
+	admin, user := dial(t, addr), dial(t, addr)
+	admin.exchange(lines("ACL SETUSER bob on >pw ~* +@all", "CLIENT PAUSE 600000 WRITE"), "+OK\r\n+OK\r\n")
+	user.exchange(lines("AUTH bob pw", "SET a 1"), "+OK\r\n")
+	eventually(t, "the client to wait", func() bool { return srv.clients.blocked.Load() == 1 })
+	admin.exchange(lines("ACL SETUSER bob -set", "CLIENT UNPAUSE"), "+OK\r\n+OK\r\n")
+	user.want("-NOPERM this user has no permissions to run the 'set' command\r\n")
+}
+
 // The server rejects any change after which no user could run ACL SETUSER.
 func TestACLRejectsRemovingLastAdmin(t *testing.T) {
 	m := newMemBackend()

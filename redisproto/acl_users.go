@@ -122,8 +122,8 @@ func (s *Server) SetPasswords(passwords []string) {
 }
 
 // SetUsers replaces the ACL rules, keyed by user name. The default user is unrestricted unless it has rules.
-// SetUsers closes the connections of deleted users, and those with subscriptions that are not permitted any
-// more.
+// SetUsers closes the connections of deleted users, and those with subscriptions or blocked commands that are
+// not permitted any more.
 func (s *Server) SetUsers(rules map[string]string) {
 	if !maps.Equal(rules, s.users.current.Load().rules) {
 		s.replaceUsers(func(u *userSet) { u.rules = maps.Clone(rules) })
@@ -132,6 +132,11 @@ func (s *Server) SetUsers(rules map[string]string) {
 
 func (s *Server) replaceUsers(change func(*userSet)) {
 	gone := s.users.replace(change, s.clients.all)
+	for _, c := range s.clients.all() {
+		if c.blockedWithoutPermission() {
+			gone = append(gone, c)
+		}
+	}
 	for _, c := range append(gone, s.hub.unauthorizedSubscribers()...) {
 		c.Kill()
 	}

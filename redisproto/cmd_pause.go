@@ -87,7 +87,7 @@ func (c *Client) waitWhilePaused(spec *command.Spec) bool {
 
 		c.executePending()
 		timeout := max(time.Until(p.until), time.Nanosecond) // 0 would mean no timeout
-		cause := c.block(timeout, func(ctx context.Context) {
+		cause := c.block(nil, timeout, func(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-p.ended:

@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"time"
 
+	"phonond/redisproto/acl"
 	"phonond/redisproto/command"
 	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
@@ -33,12 +35,34 @@ var replyUnblocked = resp.Err("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 type blockedCall struct {
 	cancel context.CancelCauseFunc
 	gone   error // set if the client has disconnected meanwhile
+
+	mu   sync.Mutex
+	args [][]byte // nil once the call has ended, because the client then reuses their memory
+}
+
+// blockedWithoutPermission reports whether the client is blocked in a command that its user may no longer run. Any
+// goroutine may call it.
+func (c *Client) blockedWithoutPermission() bool {
+	wait, u := c.blocked.Load(), c.account.perms.Load()
+	if wait == nil || u == nil || u.Unlimited() {
+		return false
+	}
+	wait.mu.Lock()
+	defer wait.mu.Unlock()
+	if wait.args == nil {
+		return false
+	}
+	e, _ := c.srv.table.find(wait.args)
+	why, _ := c.srv.table.check(u, e, wait.args)
+	return why != acl.Allowed
 }
 
 // block runs f, which may block until ctx is cancelled. That happens after timeout (0 for none), on CLIENT
 // UNBLOCK, on disconnect, and on shutdown. block returns the cause, or nil if f returned first. A disconnect
 // always yields errDisconnected or errHalfClosed.
-func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (cause error) {
+//
+// The connection is closed if its user loses the permission for the command in args, unless that is nil.
+func (c *Client) block(args [][]byte, timeout time.Duration, f func(ctx context.Context)) (cause error) {
 	c.box.setBlocked(true)
 	defer c.box.setBlocked(false)
 	c.flush() // send the replies to earlier commands
@@ -55,7 +79,7 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 	ignoreShutdown := context.AfterFunc(c.srv.life.open, func() { cancel(ErrServerClosed) })
 	defer ignoreShutdown()
 
-	wait := &blockedCall{cancel: cancel}
+	wait := &blockedCall{cancel: cancel, args: args}
 	c.blocked.Store(wait)
 	c.srv.clients.blocked.Add(1)
 	began := time.Now()
@@ -72,26 +96,35 @@ func (c *Client) block(timeout time.Duration, f func(ctx context.Context)) (caus
 		c.waited += time.Since(began)
 		c.srv.clients.blocked.Add(-1)
 		c.blocked.Store(nil)
+		wait.mu.Lock()
+		wait.args = nil
+		wait.mu.Unlock()
 		cause = cmp.Or(wait.gone, cause)
 		if c.ctx.Err() != nil {
 			cause = errDisconnected
 		}
 	}()
 
+	if c.blockedWithoutPermission() { // revoked since the command was checked, but before it counted as blocked
+		c.Kill()
+		return errDisconnected
+	}
 	f(ctx)
 	return context.Cause(ctx)
 }
 
 // Block runs f on behalf of a blocking command in [Config.Commands]. f must return when ctx is cancelled: after
-// timeout (0 for none), on CLIENT UNBLOCK, or on disconnect.
+// timeout (0 for none), on CLIENT UNBLOCK, or on disconnect. args is the command, whose permission must last.
 //
 // If ok is false, the command must return the first result as its reply. Commands never block inside a
 // transaction: there f is not called and ok is true.
-func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (instead resp.Value, ok bool) {
+func (c *Client) Block(
+	args [][]byte, timeout time.Duration, f func(ctx context.Context),
+) (instead resp.Value, ok bool) {
 	if c.tx.executing {
 		return resp.Value{}, true
 	}
-	switch c.block(timeout, f) {
+	switch c.block(args, timeout, f) {
 	case nil, errBlockTimeout:
 		return resp.Value{}, true
 	case errUnblocked:
@@ -102,8 +135,9 @@ func (c *Client) Block(timeout time.Duration, f func(ctx context.Context)) (inst
 }
 
 // executeBlocking executes a call of a blocking command. It does nothing and returns false if the call would
-// not block or has invalid arguments; the caller then batches it like any other.
-func (c *Client) executeBlocking(call command.Call) bool {
+// not block or has invalid arguments; the caller then batches it like any other. args is the command as the
+// client has sent it.
+func (c *Client) executeBlocking(call command.Call, args [][]byte) bool {
 	timeout, errReply := c.srv.backend.Timeout(call)
 	if errReply.IsError() || timeout < 0 {
 		return false
@@ -127,7 +161,7 @@ func (c *Client) executeBlocking(call command.Call) bool {
 	defer c.hold.Release()
 	var reply resp.Value
 	served := false
-	cause := c.block(timeout, func(ctx context.Context) {
+	cause := c.block(args, timeout, func(ctx context.Context) {
 		ctx = &replybudget.Context{Context: ctx, Hold: &c.hold}
 		reply, served = c.srv.backend.Wait(command.WithSpent(ctx, overdue()), call, c.stalled)
 	})
@@ -242,7 +276,7 @@ func waitReplicas(c *Client, args [][]byte) resp.Value {
 		count = c.srv.backend.AwaitReplicas(ctx, c.written, enough, true)
 	default:
 		await := func(ctx context.Context) { count = c.srv.backend.AwaitReplicas(ctx, c.written, enough, false) }
-		if instead, ok := c.Block(timeout, await); !ok {
+		if instead, ok := c.Block(args, timeout, await); !ok {
 			return instead
 		}
 	}

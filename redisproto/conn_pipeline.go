@@ -85,7 +85,8 @@ func (c *Client) dispatch(args [][]byte) {
 	case queues && e.spec.Has(command.DenyOOM) &&
 		c.srv.cfg.MemoryFull(command.Call{Spec: e.spec, DB: c.attrs.db, Args: args}):
 		c.reject(e.spec, resp.ErrNoMemory)
-	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil && !c.waitWhilePaused(e.spec):
+	case !c.inLoop.executes && c.srv.pause.latest.Load() != nil &&
+		(!c.waitWhilePaused(e.spec) || c.rejectIfDenied(e, args)): // the permission may have ended during the pause
 	case !queues:
 		c.execute(e, args)
 	default:
@@ -178,7 +179,7 @@ func (c *Client) submit(e *entry, args [][]byte) (batched bool) {
 	}
 	c.feedMonitors(e.spec, c.attrs.db, args)
 
-	if e.blocks && !c.inLoop.executes && c.executeBlocking(call) {
+	if e.blocks && !c.inLoop.executes && c.executeBlocking(call, args) {
 		return false
 	}
 	// The call's session may be bound to a connection that has closed: see conn_session.go. Checking that can block, so

@@ -115,7 +115,7 @@ func (c *Commands) readEvents(client *redisproto.Client, args [][]byte) resp.Val
 	}
 
 	interrupted := false
-	instead, ok := client.Block(q.block, func(ctx context.Context) {
+	instead, ok := client.Block(args, q.block, func(ctx context.Context) {
 		for ctx.Err() == nil && len(q.events) == 0 && !reply.IsError() {
 			reply = c.readOnce(ctx, &q, eventsPollTimeout)
 		}
