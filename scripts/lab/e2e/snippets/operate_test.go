@@ -250,6 +250,7 @@ let holders = 0, last = 0;
 await Promise.all(Array.from({ length: 50 }, async () => {
   while (!existsSync("stop")) await withLock("counter", async (token) => {
     if (++holders > 1 || token <= last) throw new Error("two holders");
+    if (typeof token !== "bigint" || !redis.options.stringNumbers) throw new Error("tokens can be rounded");
     last = token;
     await sleep(20);
     appendFileSync("grants", "granted\n");
