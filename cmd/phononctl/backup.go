@@ -23,7 +23,8 @@ import (
 var backupHelp = topic{
 	summary: "Back up the cluster to a file, or verify a backup",
 	about: "Back up the whole cluster to a file, or to standard output if FILE is -. It does not replace a backup " +
-		"of another cluster, or one with keys that a partial backup omits. The exit code is 4 for a partial backup.",
+		"of another cluster, or one with keys that a partial backup omits. The exit code is 4 for a partial backup, " +
+		"and for one without the users.",
 	usage: []string{"backup FILE", "backup --nightly FILE DIRECTORY", "backup COMMAND"},
 	examples: []string{
 		"Write a backup", "phononctl backup monday.backup",
@@ -69,7 +70,7 @@ func (a *app) backup() *cobra.Command {
 		if !a.out.json {
 			a.notify("phononctl: %s is intact", in.Name())
 		}
-		return a.reportGaps(s.Header)
+		return cmp.Or(a.reportGaps(s.Header), checkHasUsers(s.Header))
 	})
 	c.AddCommand(withHelp(verify, backupVerifyHelp))
 	return withHelp(c, backupHelp)
@@ -147,7 +148,15 @@ func (a *app) makeBackup(ctx context.Context, name string, partial bool) error {
 	if name == "-" {
 		out = newPrinter(a.stderr, a.format)
 	}
-	return cmp.Or(out.summary(s), a.reportGaps(s.Header))
+	return cmp.Or(out.summary(s), a.reportGaps(s.Header), checkHasUsers(s.Header))
+}
+
+// checkHasUsers returns an error for a backup without the users. Nobody reads the warnings of a job that succeeds.
+func checkHasUsers(h backup.Header) error {
+	if h.LacksUsers() {
+		return partly("the backup has the keys, but not the users: make one as a user with the permission +acl|list")
+	}
+	return nil
 }
 
 // reportGaps prints a backup's warnings, and returns an error if it is partial.

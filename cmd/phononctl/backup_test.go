@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -62,6 +63,7 @@ func TestBackupAndRestoreFailuresLoseNoData(t *testing.T) {
 		"two restores in place": (*backupHarness).twoRestoresInPlace,
 		"prefixes":              (*backupHarness).prefixes,
 		"users":                 (*backupHarness).users,
+		"omitted users":         (*backupHarness).omittedUsers,
 		"aggregators":           (*backupHarness).aggregators,
 		"resources in use":      (*backupHarness).resourcesInUse,
 		"not empty":             (*backupHarness).notEmpty,
@@ -535,6 +537,24 @@ func (r *backupHarness) users() {
 	r.do("AUTH", "app", "rotated")
 	r.do("AUTH", "default", backupPassword)
 	r.do("ACL", "DELUSER", "app")
+}
+
+// omittedUsers checks that a backup without the users passes for a complete one nowhere.
+func (r *backupHarness) omittedUsers() {
+	r.do("ACL", "SETUSER", "saver", "on", ">"+backupPassword, "~*", "+@all", "-acl|list")
+	defer r.do("ACL", "DELUSER", "saver")
+	lastBackup := func() string {
+		_, stdout, _ := run("--addr", r.addr, "-o", "json", "status")
+		return regexp.MustCompile(`"last_backup[^,]*`).FindString(stdout)
+	}
+	before := lastBackup()
+	r.ctl(exitPartial, "but not the users", "--user", "saver", "backup", "no-users")
+	r.ctl(exitPartial, "but not the users", "backup", "verify", "no-users")
+	r.write("nightly.conf", []byte("min_interval=0s\n"))
+	r.ctl(exitPartial, "it lacks the users", "--user", "saver", "backup", "--nightly", "nightly.conf", r.TempDir())
+	if after := lastBackup(); before == "" || after != before {
+		r.Errorf("status has %s, and had %s before", after, before)
+	}
 }
 
 // goldenFiles restores a stored backup of each format version. The one of version 2 is partial.

@@ -53,7 +53,7 @@ func CheckOverwrite(name string, next Header) error {
 		why = fmt.Sprintf("it is a backup of another cluster (%s, id %s)", old.Cluster, old.ClusterID)
 	case lost >= 0:
 		why = fmt.Sprintf("it has %s, which this partial backup lacks", next.Missing[lost])
-	case next.lacksUsers() && !old.lacksUsers():
+	case next.LacksUsers() && !old.LacksUsers():
 		why = "it has the users, which this backup lacks for want of the permission +acl|list"
 	default:
 		return nil

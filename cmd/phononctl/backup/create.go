@@ -260,9 +260,9 @@ func (j *Job) functions(ctx context.Context, out *writer) (libraries int, err er
 	return len(codes), out.part(partFunctions, []byte(dump))
 }
 
-// Done records in the cluster that a backup has completed. It ignores a partial backup.
+// Done records in the cluster that a backup has completed. It ignores one that lacks groups or the users.
 func (j *Job) Done(ctx context.Context, s Summary) error {
-	if len(s.Missing) > 0 {
+	if len(s.Missing) > 0 || s.LacksUsers() {
 		return nil
 	}
 	_, err := j.Client.Do(ctx, "PHONON.BACKUP", "DONE", s.TimeMs)

@@ -60,7 +60,8 @@ func (m Missing) String() string { return "group " + m.Group + " (" + strings.Jo
 // origin returns the id of the first cluster in the chain of complete restores, which may be the backup's own.
 func (h Header) origin() string { return cmp.Or(h.OriginID, h.ClusterID) }
 
-func (h Header) lacksUsers() bool {
+// LacksUsers reports whether the backup omits the cluster's users.
+func (h Header) LacksUsers() bool {
 	return slices.ContainsFunc(h.Warnings, func(w string) bool { return strings.HasPrefix(w, "the backup has no users") })
 }
 

@@ -38,7 +38,7 @@ const (
 	maxBackoff   = 15 * time.Minute
 )
 
-// ErrPartial is returned when the job has made and uploaded a backup that lacks some groups.
+// ErrPartial is returned when the job has made and uploaded a backup that lacks some groups, or the users.
 var ErrPartial = errors.New("only a partial backup was possible")
 
 // Job is one machine's run of the nightly backup.
@@ -78,7 +78,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 		if err != nil {
 			RecordFailure(ctx, j.Client, err)
 		}
-		if err == nil || last || ctx.Err() != nil {
+		if err == nil || last || errors.Is(err, ErrPartial) || ctx.Err() != nil {
 			return r, err
 		}
 		j.Logf("attempt %d of %d failed, retrying in %v: %v", n, j.Attempts, backoff, err)
@@ -117,6 +117,8 @@ func (j *Job) attempt(ctx context.Context, partial bool) (r Result, err error) {
 		return r, err
 	case len(j.written.Missing) > 0:
 		return r, fmt.Errorf("%w: \"phononctl backup verify %s\" shows what it lacks", ErrPartial, j.written.File)
+	case j.written.LacksUsers():
+		return r, fmt.Errorf("%w: it lacks the users, so grant the job's user the permission +acl|list", ErrPartial)
 	}
 
 	if err := j.record(ctx); err != nil {
