@@ -26,6 +26,8 @@ var (
 	replyQueued = resp.Status("QUEUED")
 	errAborted  = resp.Err("EXECABORT Transaction discarded because of previous errors.")
 	errTooBig   = resp.Err("ERR the transaction is too big; split it into smaller ones")
+	errStale    = resp.Err("ERR a transaction cannot call a function after changing the libraries, because it would " +
+		"run the old code; change them before MULTI")
 )
 
 // transaction is a connection's state from WATCH or MULTI until EXEC or DISCARD.
@@ -33,6 +35,7 @@ type transaction struct {
 	open      bool // between MULTI and the end of EXEC or DISCARD
 	aborted   bool // a command was rejected, so EXEC will fail
 	executing bool // EXEC is writing its reply, which no message may interrupt
+	libraries bool // a queued command changes the function libraries
 	watched   watches
 	queue     []queuedCommand
 	bytes     int // the size of the queued arguments
@@ -173,6 +176,7 @@ func (t *transaction) dropQueue() {
 func (t *transaction) end() {
 	t.open = false
 	t.aborted = false
+	t.libraries = false
 	t.unwatch()
 	t.dropQueue()
 	t.bytes = 0
@@ -181,7 +185,8 @@ func (t *transaction) end() {
 	t.length.Store(0)
 }
 
-// enqueue adds a command to the client's transaction and answers it, or rejects it if that would exceed a limit.
+// enqueue adds a command to the client's transaction and answers it, or rejects it if that would exceed a limit,
+// or if it cannot run in its place.
 func (c *Client) enqueue(e *entry, args [][]byte) {
 	if errReply := c.tx.add(e, args, c.srv.cfg.MaxMulti, c.srv.cfg.MaxMultiCommands); errReply.IsError() {
 		c.tx.dropQueue() // EXEC will fail
@@ -192,6 +197,12 @@ func (c *Client) enqueue(e *entry, args [][]byte) {
 }
 
 func (t *transaction) add(e *entry, args [][]byte, maxBytes, maxCommands int) (errReply resp.Value) {
+	switch name := e.spec.Name; {
+	case strings.HasPrefix(name, "function|") && e.spec.Has(command.Write):
+		t.libraries = true
+	case t.libraries && (name == "fcall" || name == "fcall_ro"): // data commands run first: see multiExec
+		return errStale
+	}
 	size := 0
 	for _, a := range args {
 		size += len(a) + argOverhead

@@ -28,6 +28,7 @@ const (
 	NoRestore        Prefix = "ERR no restore is under way"
 	RestoreCommitted Prefix = "ERR the restore is committed"
 	RestoreEnded     Prefix = "ERR this restore has ended"
+	CodeUnconfirmed  Prefix = "TIMEOUT the functions are changed"
 	UsersUnconfirmed Prefix = "TIMEOUT the users are changed"
 )
 

@@ -15,6 +15,7 @@ func TestServerKeepsTheWords(t *testing.T) {
 		NoRestore:        "cluster/internal/commands/backup/restore_cancel.go",
 		RestoreCommitted: "cluster/internal/commands/backup/restore_inplace.go",
 		RestoreEnded:     "cluster/internal/commands/backup/state_inplace.go fsm/machine_restore.go",
+		CodeUnconfirmed:  "cluster/internal/commands/scripting/libraries.go",
 		UsersUnconfirmed: "redisproto/cmd_acl.go",
 	} {
 		for file := range strings.FieldsSeq(files) {

@@ -110,6 +110,58 @@ func TestLeaderFindsFunctionLoadedDuringPartition(t *testing.T) {
 	}, Region{"solo", 3})
 }
 
+func TestRetiringAFunctionNeedsEveryRunningNode(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		admin := c.Client("east-1")
+		defer admin.Close()
+		admin.load(t, "f", "return 1")
+		c.Net.Isolate("west-2")
+		c.Wait("the same code to be accepted", func() bool {
+			return admin.Do("FUNCTION", "LOAD", "REPLACE", library("f", "return 1")).Str == "f"
+		})
+		unconfirmed := func(args ...string) {
+			t.Helper()
+			if v := admin.Do(args...); !v.HasPrefix("TIMEOUT") || !strings.Contains(v.Str, "node west-2 ") {
+				t.Errorf("%q = %v, want a TIMEOUT that names west-2", args, v)
+			}
+		}
+		for range 2 { // the repetition changes nothing
+			unconfirmed("FUNCTION", "LOAD", "REPLACE", library("f", "return 2"))
+		}
+		admin.load(t, "added", "return 1")
+		unconfirmed("FUNCTION", "DELETE", "added")
+
+		c.Net.HealAll()
+		c.Wait("the change to be confirmed", func() bool {
+			return admin.Do("FUNCTION", "LOAD", "REPLACE", library("f", "return 2")).Str == "f"
+		})
+	}, Region{"east", 3}, Region{"west", 3})
+}
+
+func TestTransactionCannotCallAFunctionAfterChangingIt(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		client := c.Client("solo-1")
+		defer client.Close()
+		client.load(t, "f", "return 1")
+		replace := []string{"FUNCTION", "LOAD", "REPLACE", library("f", "return 2")}
+		for _, call := range []string{"FCALL", "FCALL_RO"} {
+			client.MustDo("MULTI")
+			client.MustDo(replace...)
+			if v, end := client.Do(call, "f", "0"), client.Do("EXEC"); !v.IsError() || !end.HasPrefix("EXECABORT") {
+				t.Errorf("%s = %v and EXEC = %v, want both rejected", call, v, end)
+			}
+		}
+		client.MustDo("MULTI")
+		client.MustDo("FCALL", "f", "0")
+		client.MustDo(replace...)
+		if v := client.Do("EXEC"); len(v.Elems) != 2 || v.Elems[0].Int != 1 {
+			t.Errorf("EXEC = %v, want the old function's result, and the library's name", v)
+		}
+	}, Region{"solo", 1})
+}
+
 // TestFunctionReplaceIsAtomic checks that each concurrent call runs the old or the new function, and the new
 // one once FUNCTION LOAD has returned.
 //

@@ -50,7 +50,7 @@ type Applied struct {
 
 // Skipped is a part of a backup that was not restored.
 type Skipped struct {
-	Kind   string `json:"kind"` // user, confirmation (of a user, by a node), password, setting, rule or goal
+	Kind   string `json:"kind"` // user, confirmation (by a node), password, setting, rule or goal
 	Name   string `json:"name"`
 	Reason string `json:"reason"`
 }

@@ -138,6 +138,10 @@ func (j *Job) Restore(ctx context.Context, file io.ReadSeeker) (r Restored, begu
 	functions, err := j.load(ctx, file, id, &r)
 	if err == nil && functions != nil { // load functions after the keys, so that a canceled restore leaves no functions
 		_, err = j.Client.Do(ctx, "FUNCTION", "RESTORE", functions, "FLUSH")
+		if errprefix.CodeUnconfirmed.Matches(err) { // failing would shut clients out until that node is back
+			r.Applied.skip("confirmation", "functions", err.Error())
+			err = nil
+		}
 	}
 	if err == nil {
 		err = j.restoreUsersAndSettings(ctx, m, &r.Applied)

@@ -393,9 +393,9 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"function|load", "function|restore", "function|delete", "function|flush"},
-		What: "In a transaction, these commands run after all data commands, including `FCALL`. Libraries are " +
-			"limited to 1 MiB in total, and each to 100,000 Lua steps to register its functions. Function names " +
-			"are case-insensitive.",
+		What: "In a transaction, these commands run after all data commands, so an `FCALL` that follows one is " +
+			"rejected. Libraries are limited to 1 MiB in total, and each to 100,000 Lua steps to register its " +
+			"functions. Function names are case-insensitive.",
 		Why: "Libraries are stored cluster-wide, separately from the keys. Redis accepts names that differ only in " +
 			"case within a library, but calls only one of those functions.",
 	},

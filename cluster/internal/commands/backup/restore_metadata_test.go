@@ -217,6 +217,48 @@ func TestRestoreOfMetadataSurvivesInterruption(t *testing.T) {
 	}, twoByTwo...)
 }
 
+// beforeFunctions is a client that calls a hook before each FUNCTION command.
+type beforeFunctions struct {
+	backup.Client
+	hook func()
+}
+
+func (b beforeFunctions) Do(ctx context.Context, args ...any) (any, error) {
+	if args[0] == "FUNCTION" {
+		b.hook()
+	}
+	return b.Client.Do(ctx, args...)
+}
+
+func TestRestoreOfFunctionsEndsDespiteASilentNode(t *testing.T) {
+	t.Parallel()
+	withTwoClusters(t, func(t *testing.T, from, to *clustertest.Cluster) {
+		old, fresh := from.Client("west-1"), to.Client("solo-1")
+		defer old.Close()
+		defer fresh.Close()
+		const library = "#!lua name=l\nredis.register_function('f', function() return %d end)"
+		old.MustDo("FUNCTION", "LOAD", fmt.Sprintf(library, 1))
+		fresh.MustDo("FUNCTION", "LOAD", fmt.Sprintf(library, 2))
+		from.Fill(old, 10)
+		var file bytes.Buffer
+		if _, err := backuptest.Save(from, "west-2", &file); err != nil {
+			t.Fatal(err)
+		}
+		j, done := backuptest.Job(to, "solo-1")
+		defer done()
+		to.Transfer("solo", "solo-1")
+		to.Transfer("system", "solo-1")
+		j.Client = beforeFunctions{j.Client, func() { to.Net.Isolate("solo-3") }} // a restore begins only with all nodes
+		r, _, err := j.Restore(t.Context(), bytes.NewReader(file.Bytes()))
+		if err != nil || !strings.Contains(fmt.Sprint(r.Applied.Skipped), "confirmation functions") {
+			t.Fatalf("Restore = %+v, %v; want success without the confirmation", r, err)
+		}
+		if v := fresh.Do("FCALL", "f", "0"); v.Int != 1 {
+			t.Errorf("FCALL = %v, want the backup's 1", v)
+		}
+	})
+}
+
 // TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
 func TestRestoreReplacesFunctions(t *testing.T) {
 	t.Parallel()

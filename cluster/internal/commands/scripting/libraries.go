@@ -1,11 +1,13 @@
 package scripting
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"phonond/cluster/internal/control/health"
@@ -32,6 +34,10 @@ type Commands struct {
 	Router  *late.Value[*route.Router]
 	Groups  group.Local
 	Memory  *health.Memory
+
+	// unconfirmed has the targets of the changes through this node that some node has not confirmed. A repetition of
+	// the command changes nothing, but must not succeed any earlier.
+	unconfirmed sync.Map
 }
 
 // Command returns the FUNCTION command with its subcommands. FCALL is a data command and belongs to package
@@ -110,12 +116,20 @@ type replyError struct{ reply resp.Value }
 
 func (r replyError) Error() string { return r.reply.Str }
 
+// allLibraries is the target of a change that names no library.
+const allLibraries = ""
+
 // change updates the cluster's libraries and waits until all reachable nodes have applied the update. The
 // callback may run several times, each time with the latest libraries; if it returns an error reply, nothing
-// changes.
+// changes. target is the library that the command names.
+//
+// A change that retires code fails unless every node confirms it, because the caller takes a reply to mean that the
+// code no longer runs. Other changes do not, so that programs which load their library at each start can start during
+// an outage.
 func (c *Commands) change(
-	ctx context.Context, change func(list []system.Library) ([]system.Library, resp.Value),
+	ctx context.Context, target string, change func(list []system.Library) ([]system.Library, resp.Value),
 ) (errReply resp.Value) {
+	_, confirm := c.unconfirmed.Load(target)
 	s, err := c.State.Change(ctx, func(s *system.State) error {
 		list, errReply := change(s.Libraries)
 		switch size := system.LibrariesSize(list); {
@@ -125,6 +139,7 @@ func (c *Commands) change(
 			return replyError{resp.Err(fmt.Sprintf("ERR the function libraries would total %d bytes (limit %d)",
 				size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
+			confirm = confirm || retiresCode(s.Libraries, list)
 			s.Libraries = list
 		}
 		return nil
@@ -132,11 +147,32 @@ func (c *Commands) change(
 	if refused, ok := errors.AsType[replyError](err); ok {
 		return refused.reply
 	}
+	if confirm { // also after an error, whose outcome may be unknown
+		c.unconfirmed.Store(target, nil)
+	}
 	if err != nil {
 		return resp.Failure(err)
 	}
-	c.State.AwaitResponsive(ctx, s.Epoch)
+	if !confirm {
+		c.State.AwaitResponsive(ctx, s.Epoch)
+		return errReply
+	}
+	if missing := c.State.AwaitRunning(ctx, s.Epoch); len(missing) > 0 {
+		return resp.Err("TIMEOUT the functions are changed, but node " + strings.Join(missing, ", ") +
+			" has not confirmed it, and may run the old ones until it is back; " +
+			"make sure that it is stopped, or retry when it is back")
+	}
+	c.unconfirmed.Delete(target)
 	return errReply
+}
+
+// retiresCode reports whether a library in before is missing from after, or has other code there.
+func retiresCode(before, after []system.Library) bool {
+	code := map[string][]byte{}
+	for _, l := range after {
+		code[l.Name] = l.Code
+	}
+	return slices.ContainsFunc(before, func(l system.Library) bool { return !bytes.Equal(l.Code, code[l.Name]) })
 }
 
 // FUNCTION LOAD [REPLACE] code
@@ -158,7 +194,7 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 	}
 
 	var loaded *system.Library
-	errReply = c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+	errReply = c.change(client.Context(), name, func(list []system.Library) ([]system.Library, resp.Value) {
 		others, replaced := withoutLibraries(list, []system.Library{{Name: name}})
 		if replaced != "" && len(options) == 0 {
 			return nil, resp.Err("ERR Library '" + name + "' already exists")
@@ -180,8 +216,9 @@ func (c *Commands) load(client *redisproto.Client, args [][]byte) resp.Value {
 
 // FUNCTION DELETE library
 func (c *Commands) delete(client *redisproto.Client, args [][]byte) resp.Value {
-	errReply := c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
-		others, deleted := withoutLibraries(list, []system.Library{{Name: string(args[2])}})
+	name := string(args[2])
+	errReply := c.change(client.Context(), name, func(list []system.Library) ([]system.Library, resp.Value) {
+		others, deleted := withoutLibraries(list, []system.Library{{Name: name}})
 		if deleted == "" {
 			return nil, resp.Err("ERR Library not found")
 		}
@@ -206,7 +243,7 @@ func (c *Commands) flush(client *redisproto.Client, args [][]byte) resp.Value {
 		return resp.Err("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	}
 	deleteAll := func([]system.Library) ([]system.Library, resp.Value) { return nil, resp.Value{} }
-	return okUnless(c.change(client.Context(), deleteAll))
+	return okUnless(c.change(client.Context(), allLibraries, deleteAll))
 }
 
 func errSubcommand(args [][]byte) resp.Value {
@@ -289,7 +326,7 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 	if errReply.IsError() {
 		return errReply
 	}
-	return okUnless(c.change(client.Context(), func(list []system.Library) ([]system.Library, resp.Value) {
+	merge := func(list []system.Library) ([]system.Library, resp.Value) {
 		if policy == "FLUSH" {
 			list = nil
 		}
@@ -298,7 +335,8 @@ func (c *Commands) restore(client *redisproto.Client, args [][]byte) resp.Value 
 			return nil, resp.Err("ERR Library " + replaced + " already exists")
 		}
 		return joinLibraries(others, restored)
-	}))
+	}
+	return okUnless(c.change(client.Context(), allLibraries, merge))
 }
 
 // Parse loads the libraries in a FUNCTION DUMP payload.
