@@ -121,7 +121,7 @@ func connCommands() []Command {
 					Unaudited(),
 				newCommand("config|set", -4, clientOnly|command.Admin, configSet, "2.0.0", "O(M)",
 					"name value [name value ...]",
-					"Changes settings of this node until it restarts."),
+					"Changes settings. Most apply only to this node, until it restarts."),
 				newCommand("config|rewrite", 2, clientOnly|command.Admin, configRewrite, "2.8.0", "O(1)", "",
 					"Always fails: the node never writes its configuration file."),
 				newCommand("config|resetstat", 2, clientOnly|command.Admin, configResetStat, "2.0.0", "O(1)", "",
