@@ -38,6 +38,7 @@ var refusals = map[string]string{
 	"client|caching": "tracking mode",
 	"cluster|nodes":  "cluster support disabled",
 	"config|rewrite": "without a config file",
+	"bgsave":         "no RDB file",
 	"discard":        "without MULTI",
 	"exec":           "without MULTI",
 	"function|kill":  "NOTBUSY",
@@ -45,6 +46,7 @@ var refusals = map[string]string{
 	"module|load":    "no modules",
 	"module|loadex":  "no modules",
 	"module|unload":  "no modules",
+	"save":           "no RDB file",
 	"script|kill":    "NOTBUSY",
 }
 
