@@ -120,6 +120,16 @@ class SessionTest(Case):
             self.assertFalse(lock.lost)
         self.assertTrue(proxy.commands(b"SESSION.INFO"))
 
+    def test_loss_starts_a_search_for_orphans(self) -> None:
+        process = self.process()
+        lock, orphan = process.lock(self.name), self.name + ".orphan"
+        lock.acquire()
+        self.client.execute("REF.ACQUIRE", orphan, "unknown", "SESSION", process._session.lease().id)
+        references = f"phonon_{orphan}.nodelist"
+        self.assertTrue(self.client.exists(references))
+        self.client.execute("LOCK.FORCE", self.name, lock.token)
+        until(lambda: not self.client.exists(references), "the orphan to be released")
+
     def test_search_releases_orphans_but_not_what_was_in_use_when_it_began(self) -> None:
         process = self.process()
         session = process._session

@@ -1,7 +1,8 @@
 """Releases orphans: grants that a session holds although its process does not know of them.
 
-A request whose outcome is unknown can leave one, even much later if a node was paused. The search reads all grants of
-the session, which takes seconds with a large cache. So it has a thread of its own, and never delays a keepalive.
+A recovery can leave one. So can a request whose outcome is unknown, even much later if a node was paused. The search
+reads all grants of the session, which takes seconds with a large cache. So it has a thread of its own, and never
+delays a keepalive.
 """
 
 import logging
@@ -19,7 +20,7 @@ from .lease import Lease
 
 logger = logging.getLogger("phonond")
 
-# How long to search after a request with an unknown outcome, in seconds.
+# How long to search after such an event, in seconds.
 SEARCH_TIME = 600.0
 
 # The share of the CPU time that searching may take.

@@ -344,6 +344,7 @@ class Session:
             reply = link.call("SESSION.KEEPALIVE", lease.id, within=self._request_timeout(lease))
             losses = replies.numbers(reply)[1]
             if losses > lease.losses:
+                self._orphans.suspect()  # a recovery counts as a loss, and can bring back what was released
                 self._find_losses(lease, link)
         except redis.ResponseError as error:
             if not str(error).startswith("NOSESSION"):
