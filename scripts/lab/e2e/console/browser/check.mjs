@@ -159,9 +159,10 @@ async function checkActions(page, open, main) {
   await open('/group?name=east')
   await main.locator('dd a').first().click()
   await page.getByRole('button', { name: 'Transfer' }).click()
-  await main.getByText('Transferred leadership of').waitFor(patience)
+  // The leadership of east may have moved since its page was read.
+  const [, group] = (await main.getByText('Transferred leadership of').innerText(patience)).match(/leadership of (\w+)/)
   await open('/hour')
-  await main.getByText('PHONON.TRANSFER-LEADER east').first().waitFor(patience)
+  await main.getByText(`PHONON.TRANSFER-LEADER ${group}`).first().waitFor(patience)
   await main.getByText('"job:5" of "worker-5" was released by force: checked by the browser').waitFor(patience)
 
   await open('/')
