@@ -54,7 +54,8 @@ class Orphans:
         try:
             self._release_all(lease)
         except (PhononError, redis.RedisError) as error:
-            logger.log(replies.log_level(error), "failed to release the orphans of session %s: %s", lease.id, error)
+            if lease.error() is None:  # otherwise they have ended with it
+                logger.log(replies.log_level(error), "failed to release the orphans of session %s: %s", lease.id, error)
         lease.over.wait((time.thread_time() - began) * (1 / SHARE - 1))
 
     def _release_all(self, lease: Lease) -> None:
