@@ -134,7 +134,7 @@ class LruCache:
 
     def _add_or_combine(self, key: Any, val: Update, size: int) -> Optional[Delivery]:
         """Returns the entry into which it has merged the update, or None if it has added the update."""
-        backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
+        backoff = None
         evicted = False
         while True:
             entry = self._entries.get(key)
@@ -157,6 +157,8 @@ class LruCache:
                     return None
             elif entry.frozen and not entry.mutex.taken():
                 self._flush_first(entry, Goal.TRY)
+            elif backoff is None:
+                backoff = Backoff(val._process._session.wait_limit, 0.0001, 0.05)
             elif not backoff.sleep():
                 raise PhononError(f"update rejected: timed out waiting for another thread to release {key!r}")
 
@@ -314,6 +316,7 @@ class LruCache:
             if entry.update is not val:
                 val._carrier = entry
                 entry.size += size
+        entry.mutex.drop(claim)
         self._upkeep.schedule(entry.update)
         return True
 

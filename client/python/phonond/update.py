@@ -429,8 +429,9 @@ class Update:
 
     def _check_mergeable(self) -> int:
         """Raises an error if the update cannot be merged as it is. Returns the size of its encoding."""
-        size = self._checked_size()
-        self._process._session.client.check_size(self.resource_id, size)
+        size, client = self._checked_size(), self._process._session.client
+        if size > client.accepted_size:
+            client.check_size(self.resource_id, size)
         return size
 
     def _checked_size(self) -> int:

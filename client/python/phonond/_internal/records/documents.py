@@ -32,7 +32,7 @@ _MAPPINGS: Dict[str, Any] = {kind.__name__: kind for kind in (dict, Counter, Ord
 _FACTORIES = {kind.__name__: kind for kind in (int, float, str, list, set, dict, Counter, Decimal)}  # for defaultdict
 
 
-_to_json = json.JSONEncoder(separators=(",", ":")).encode
+_to_json = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode  # dumps has found any cycle
 
 
 def _base64(value: bytes) -> str:

@@ -81,9 +81,11 @@ class Mutex(List[Claim]):
         return False
 
     def drop(self, claim: Claim) -> None:
-        """Forgets a claim that has lapsed. This only saves memory."""
-        if self and self[0] is claim:
-            self._holder()
+        """Forgets a claim that has lapsed. This only saves memory, and the next take a search."""
+        try:
+            self.remove(claim)
+        except ValueError:  # another thread has removed it
+            pass
 
     def taken(self) -> bool:
         return bool(self) and self._holder() is not None

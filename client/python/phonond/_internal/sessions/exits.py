@@ -94,7 +94,7 @@ def watch_child() -> None:
     global _checked_pid
     termination.install()
     termination.watch()
-    if any(name in sys.modules for name in EXITING_DIRECTLY):
+    if not sys.modules.keys().isdisjoint(EXITING_DIRECTLY):
         _replace_os_exit()
     if _checked_pid == os.getpid():
         return
