@@ -127,3 +127,7 @@ func IsReply(err error) bool {
 	var reply redis.Error
 	return errors.As(err, &reply)
 }
+
+// IsNoSuchDB reports whether err is the reply to a SELECT of a database that the server lacks: "DB index is out of
+// range" or "invalid DB index".
+func IsNoSuchDB(err error) bool { return IsReply(err) && strings.Contains(err.Error(), "DB index") }

@@ -32,7 +32,7 @@ func (c *copier) claim(ctx context.Context) error {
 	case err == nil:
 		err = c.checkLeftovers(ctx)
 	case errors.Is(err, errRefused): // one confirmation answers both, so name both
-		if leftovers := c.checkLeftovers(ctx); errors.Is(leftovers, errRefused) && leftovers.Error() != err.Error() {
+		if leftovers := c.checkLeftovers(ctx); errors.Is(leftovers, errLeftovers) {
 			err = fmt.Errorf("%w; %w", err, leftovers)
 		}
 	}

@@ -201,6 +201,23 @@ func TestRestoredClusterInheritsOnlyItsPredecessorsScope(t *testing.T) {
 	(&mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: redis}).expectRefusalOf(1, "cart.1")
 }
 
+func TestRestoredClusterWithNarrowerScopeLeavesNoCopiesBehind(t *testing.T) {
+	t.Parallel()
+	redis := newSharedRedis(t)
+	n := startMirrored(filledCluster(t), "a", redis, Target{Include: []string{"*.*", "user:*"}})
+	write(n.replica, "SET", "user:1", "ann")
+	await(t, "the copy", func() bool { return redis.do(0, "EXISTS", "user:1") == int64(1) })
+	n.Close()
+
+	s := startSuccessor(t, redis.Addr, "c2", "east")
+	s.follow(0)
+	s.confirmRestore(fromC1)
+	n = &mirrored{mirror: s.mirror, replica: s.replica, t: t, redis: redis}
+	n.expectState(Refused, `no longer cover, such as "user:1"`)
+	n.Resync(true)
+	n.expectComplete()
+}
+
 func TestTargetOfRelease050IsOursAndLosesNoCopy(t *testing.T) {
 	t.Parallel()
 	n := newMirrored(t)

@@ -272,9 +272,12 @@ func (conn *connection) missing(ctx context.Context, db int, prefix string, keys
 }
 
 // scan returns one page of a database's keys that match a pattern. from and next are SCAN cursors; next is "0" at the
-// end.
+// end. A database that the server lacks is empty: an old cursor may name one.
 func (conn *connection) scan(ctx context.Context, db int, from, match string) (keys []string, next string, err error) {
 	found, err := conn.do(ctx, db, "SCAN", from, "MATCH", match, "COUNT", scanCount)
+	if externalredis.IsNoSuchDB(err) {
+		return nil, "0", nil
+	}
 	if err != nil {
 		return nil, "", err
 	}

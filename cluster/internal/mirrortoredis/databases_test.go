@@ -39,3 +39,21 @@ func TestMirrorSkipsDatabaseMissingFromTarget(t *testing.T) {
 	expectEqual(t, r, target.Addr, "")
 	await(t, "the state ok", func() bool { return m.Status()[0].State == OK })
 }
+
+func TestMirrorGoesOnWithoutDatabaseThatSettingsAndTargetHaveDropped(t *testing.T) {
+	t.Parallel()
+	s := newSharedRedis(t)
+	n := startMirrored(filledCluster(t), "a", s, Target{Databases: map[int]int{0: 0, 5: 5}})
+	n.expectComplete()
+	n.Close()
+	s.do(0, "SAVE")
+	if err := s.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Start(t.Context(), "--databases", "2"); err != nil {
+		t.Fatal(err)
+	}
+	n = n.restartWith(Target{Databases: map[int]int{0: 0}})
+	write(n.replica, "SET", "new.1", "1")
+	await(t, "the copy", func() bool { return s.do(0, "EXISTS", "new.1") == int64(1) })
+}

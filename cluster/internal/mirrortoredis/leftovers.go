@@ -13,13 +13,16 @@ import (
 // next transaction erases the record of that scope, so leftovers must be gone before the writer begins. Deleting them
 // takes a confirmation, because the settings may have been narrowed to spare another program's keys.
 
+// errLeftovers is returned when the target has leftovers.
+var errLeftovers = fmt.Errorf("%w: it has copies that this node's settings no longer cover", errRefused)
+
 // checkLeftovers returns an error if there are leftovers.
 func (c *copier) checkLeftovers(ctx context.Context) error {
 	target := &c.mirror.cfg.Target
 	return c.eachLeftover(ctx, func(db int, keys []any) error {
-		return fmt.Errorf("%w: database %d of %s has copies that this node's settings no longer cover, such as %.200q, "+
-			"and which would go stale: restore the mirror's databases and patterns, or run %q, which deletes them",
-			errRefused, db, c.conn.addr, keys[0], target.resyncCommand())
+		return fmt.Errorf("%w, such as %.200q in database %d of %s, and which would go stale: "+
+			"restore the mirror's databases and patterns, or run %q, which deletes them",
+			errLeftovers, keys[0], db, c.conn.addr, target.resyncCommand())
 	})
 }
 

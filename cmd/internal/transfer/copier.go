@@ -26,7 +26,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -291,7 +290,7 @@ func (c *Copier) survey(ctx context.Context) error {
 			continue
 		}
 		err := c.to.db(c.target(db)).Ping(ctx).Err()
-		if noSuchDB(err) {
+		if externalredis.IsNoSuchDB(err) {
 			c.lost.skipAll("the target has no such database", db, counts[db])
 			continue
 		}
@@ -309,11 +308,6 @@ func (c *Copier) survey(ctx context.Context) error {
 	c.total = total
 	c.mu.Unlock()
 	return nil
-}
-
-// noSuchDB recognizes "DB index is out of range" and "invalid DB index".
-func noSuchDB(err error) bool {
-	return externalredis.IsReply(err) && strings.Contains(err.Error(), "DB index")
 }
 
 // wantedDB reports whether a database is to be copied.

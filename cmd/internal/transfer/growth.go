@@ -143,7 +143,7 @@ func (c *Copier) growth(ctx context.Context, keys []sampledKey) (all []Growth, e
 }
 
 func (c *Copier) growthIn(ctx context.Context, db *redis.Client, keys []sampledKey) (growth []Growth, _ error) {
-	if noSuchDB(db.Ping(ctx).Err()) {
+	if externalredis.IsNoSuchDB(db.Ping(ctx).Err()) {
 		return nil, nil
 	}
 
