@@ -1,7 +1,9 @@
 package system
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -38,6 +40,15 @@ func LibrariesSize(list []Library) (size int) {
 		}
 	}
 	return size
+}
+
+// RetiresCode reports whether a library in before is missing from after, or has other code there.
+func RetiresCode(before, after []Library) bool {
+	code := map[string][]byte{}
+	for _, l := range after {
+		code[l.Name] = l.Code
+	}
+	return slices.ContainsFunc(before, func(l Library) bool { return !bytes.Equal(l.Code, code[l.Name]) })
 }
 
 func (s *State) validateLibraries() error {

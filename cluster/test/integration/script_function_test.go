@@ -130,12 +130,18 @@ func TestRetiringAFunctionNeedsEveryRunningNode(t *testing.T) {
 			unconfirmed("FUNCTION", "LOAD", "REPLACE", library("f", "return 2"))
 		}
 		admin.load(t, "added", "return 1")
-		unconfirmed("FUNCTION", "DELETE", "added")
+		for range 2 {
+			unconfirmed("FUNCTION", "DELETE", "added")
+		}
 
 		c.Net.HealAll()
 		c.Wait("the change to be confirmed", func() bool {
 			return admin.Do("FUNCTION", "LOAD", "REPLACE", library("f", "return 2")).Str == "f"
 		})
+		admin.MustDo("FUNCTION", "DELETE", "added")
+		if v := admin.Do("FUNCTION", "DELETE", "added"); v.Str != "ERR Library not found" {
+			t.Errorf("FUNCTION DELETE after its confirmation = %v, want ERR Library not found", v)
+		}
 	}, Region{"east", 3}, Region{"west", 3})
 }
 

@@ -1,7 +1,6 @@
 package scripting
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +138,7 @@ func (c *Commands) change(
 			return replyError{resp.Err(fmt.Sprintf("ERR the function libraries would total %d bytes (limit %d)",
 				size, system.MaxLibraries))}
 		case len(list) > 0 || len(s.Libraries) > 0:
-			confirm = confirm || retiresCode(s.Libraries, list)
+			confirm = confirm || system.RetiresCode(s.Libraries, list)
 			s.Libraries = list
 		}
 		return nil
@@ -164,15 +163,6 @@ func (c *Commands) change(
 	}
 	c.unconfirmed.Delete(target)
 	return errReply
-}
-
-// retiresCode reports whether a library in before is missing from after, or has other code there.
-func retiresCode(before, after []system.Library) bool {
-	code := map[string][]byte{}
-	for _, l := range after {
-		code[l.Name] = l.Code
-	}
-	return slices.ContainsFunc(before, func(l system.Library) bool { return !bytes.Equal(l.Code, code[l.Name]) })
 }
 
 // FUNCTION LOAD [REPLACE] code
@@ -219,7 +209,7 @@ func (c *Commands) delete(client *redisproto.Client, args [][]byte) resp.Value {
 	name := string(args[2])
 	errReply := c.change(client.Context(), name, func(list []system.Library) ([]system.Library, resp.Value) {
 		others, deleted := withoutLibraries(list, []system.Library{{Name: name}})
-		if deleted == "" {
+		if _, repeated := c.unconfirmed.Load(name); deleted == "" && !repeated {
 			return nil, resp.Err("ERR Library not found")
 		}
 		return others, resp.Value{}
