@@ -153,7 +153,7 @@ func TestTransactionsMessageFollowsItsClientsEarlierOne(t *testing.T) {
 	})
 }
 
-func TestNodeCatchesUpAfterAPartitionOrTheGapIsCounted(t *testing.T) {
+func TestNodeCatchesUpAfterAPartitionOrClosesItsSubscribers(t *testing.T) {
 	withDistantSubscribers(t, func(t *testing.T, c *Cluster) {
 		writer := c.Client(c.Leader("east"))
 		defer writer.Close()
@@ -173,8 +173,11 @@ func TestNodeCatchesUpAfterAPartitionOrTheGapIsCounted(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			if got := s.Got(); lost == 0 {
 				wantMessages(t, s, want...)
-			} else if len(got) < 7 || len(got) == len(want) || !slices.Equal(got[len(got)-7:], want[5:]) {
-				t.Errorf("beyond the bound, the subscriber has got %q, want a gap and then the last seven", got)
+			} else if len(got) == len(want) || !slices.Equal(got, want[:len(got)]) {
+				t.Errorf("beyond the bound, the subscriber has got %q, want nothing after the gap", got)
+			}
+			if n := writer.Do("PUBSUB", "NUMSUB", "freed").Elems[1].Int; n != int64(1-lost) {
+				t.Errorf("%d subscribers after %d gaps", n, lost)
 			}
 			if want := fmt.Sprintf("messages_lost:%d\r", lost); !strings.Contains(writer.Do("INFO", "everything").Str, want) {
 				t.Errorf("INFO lacks %q", want)

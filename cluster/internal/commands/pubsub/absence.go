@@ -49,10 +49,15 @@ func (b *Broker) watchOwnSilence() {
 		}
 		if len(b.members()) > 0 && (suspended || now-heard >= closeAfter) {
 			heard = now
-			if n := b.cfg.Server.Get().CloseSubscribers(); n > 0 {
-				b.cfg.Peers.Log.Warn("closed the subscribers, because the other nodes may have stopped counting them", "clients", n)
-			}
+			b.closeSubscribers("the other nodes may have stopped counting them")
 		}
+	}
+}
+
+// closeSubscribers closes this node's subscribers, which is how Redis tells them that they may have missed messages.
+func (b *Broker) closeSubscribers(reason string) {
+	if n := b.cfg.Server.Get().CloseSubscribers(); n > 0 {
+		b.cfg.Peers.Log.Warn("closed the subscribers, because "+reason, "clients", n)
 	}
 }
 

@@ -192,3 +192,25 @@ func TestGapWithinAnEntryIsCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyACertainGapIsAnnounced(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		at      position
+		trimmed uint64
+		want    bool
+	}{
+		{"before a dropped entry", endOf(0), 1, true},
+		{"within a dropped entry", position{index: 1, part: 3}, 1, true},
+		{"after a dropped entry", endOf(1), 1, false},
+		{"before a snapshot", endOf(0), 0, false},
+	} {
+		o, d := withBacklog(tt.at)
+		o.backlog.trimmed = tt.trimmed
+		for _, parts := range o.batches(o.term, &d.passed, position{}) {
+			if got := parts[0].part == gapPart; got != tt.want {
+				t.Errorf("%s: announced = %v, want %v", tt.name, got, tt.want)
+			}
+		}
+	}
+}

@@ -207,6 +207,7 @@ func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[positio
 		for end := o.end(); end.after(*at); {
 			o.mu.Lock()
 			after, entries, floor, current := *at, o.backlog.after(*at), o.backlog.floor, o.term == t
+			missed := position{index: o.backlog.trimmed, part: gapPart}
 			o.mu.Unlock()
 			parts := partsAfter(entries, after)
 			gap := len(parts) > 0 && endOf(floor).after(after)
@@ -215,6 +216,8 @@ func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[positio
 				return
 			case len(parts) == 0:
 				parts = []part{{position: upTo}}
+			case missed.index > 0 && missed.after(after):
+				parts = slices.Insert(parts, 0, part{position: missed})
 			}
 			if !yield(after, parts) {
 				return

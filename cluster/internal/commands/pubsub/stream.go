@@ -19,6 +19,10 @@ const lastPart = math.MaxInt32
 
 func endOf(index uint64) position { return position{index: index, part: lastPart} }
 
+// gapPart numbers a watermark that stands for the dropped entries up to its index. A node whose cursor is before it has
+// missed their messages. No entry has that many parts, and release 0.7.0 takes it for a plain watermark.
+const gapPart = lastPart - 1
+
 func (p position) after(q position) bool {
 	return p.index > q.index || p.index == q.index && p.part > q.part
 }
@@ -64,6 +68,9 @@ func (b *Broker) deliver(s stream) position {
 	}
 	for _, p := range s.parts {
 		if p.after(at.position) {
+			if p.part == gapPart {
+				b.closeSubscribers("this node has missed messages of the group " + s.origin.Group)
+			}
 			b.cfg.Server.Get().Deliver(p.messages)
 			at = cursor{position: p.position, from: s.origin}
 		}
