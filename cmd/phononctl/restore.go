@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -326,6 +327,12 @@ func (a *app) replaced(r backup.Replacement, o replaceFlags) error {
 	}
 	if r.Applied != nil {
 		err = cmp.Or(a.reportSkipped(*r.Applied), a.reportGaps(r.Summary.Header))
+	}
+	if len(r.Unconfirmed) > 0 {
+		a.notify("phononctl: node %s has not confirmed the restored functions, and may run the old ones until it is back",
+			strings.Join(r.Unconfirmed, ", "))
+		err = cmp.Or(err, partly("before you start the programs, stop that node, "+
+			"or wait until \"phononctl status\" shows that it is up"))
 	}
 	inUse := slices.DeleteFunc(slices.Clone(r.Skipped), func(name string) bool {
 		return slices.Contains(r.Aggregators, name)

@@ -29,6 +29,8 @@ type Replacement struct {
 	TookMs  int64    `json:"took_ms"`
 	// Aggregators lists the aggregators among Skipped. Each holds its own reference, so it is skipped even when idle.
 	Aggregators []string `json:"-"`
+	// Unconfirmed names the nodes that have not confirmed the restored functions, and may run the old ones.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 	// Applied is set only with [Job.WithUsers].
 	Applied *Applied `json:"applied,omitempty"`
 }
@@ -158,7 +160,9 @@ func (r *replacement) run(ctx context.Context, save func(func(io.Writer) error) 
 	commit, err := r.prepare(ctx, save)
 	sent := err == nil
 	if sent {
-		_, err = r.step(ctx, commit...)
+		var reply any
+		reply, err = r.step(ctx, commit...)
+		r.Unconfirmed = stringList(reply)
 	}
 	if err != nil {
 		// Try to roll back. The reply to CANCEL also shows whether a COMMIT that seemed to fail has taken effect.

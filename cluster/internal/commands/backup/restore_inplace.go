@@ -143,7 +143,8 @@ func (c *Commands) commit(args [][]byte) resp.Value {
 }
 
 // commitInPlace prepares all groups and then records the commit decision. If libraries is not empty, it
-// replaces the cluster's function libraries.
+// replaces the cluster's function libraries. The reply is OK, or lists the nodes that may still run the old ones. That
+// is no error, because the restore is committed.
 func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Library) resp.Value {
 	prepared := c.step(markFenced, id)
 	if !prepared.IsError() {
@@ -152,11 +153,14 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 	if !prepared.IsError() {
 		prepared = c.onAllGroups(fsm.RestorePrepare, id)
 	}
-	_, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
+	confirm := false
+	s, err := c.State.Change(c.Peers.Ctx, func(s *system.State) error {
 		// Ignore a failed PREPARE if this is a retry of a committed restore, which groups may have finished.
 		if prepared.IsError() && !wasCommitted(s.Settings, id) {
 			return errUnprepared
 		}
+		// A retry cannot tell what its first attempt has replaced.
+		confirm = len(libraries) > 0 && (wasCommitted(s.Settings, id) || system.RetiresCode(s.Libraries, libraries))
 		if len(libraries) > 0 && !wasCommitted(s.Settings, id) {
 			s.Libraries = libraries
 		}
@@ -164,6 +168,11 @@ func (c *Commands) commitInPlace(id string, token []byte, libraries []system.Lib
 	})
 	if errors.Is(err, errUnprepared) {
 		return prepared
+	}
+	if err == nil && confirm {
+		if missing := c.State.AwaitRunning(c.Peers.Ctx, s.Epoch); len(missing) > 0 {
+			return resp.Strs(missing...)
+		}
 	}
 	return okUnless(err)
 }

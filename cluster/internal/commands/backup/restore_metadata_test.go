@@ -259,6 +259,28 @@ func TestRestoreOfFunctionsEndsDespiteASilentNode(t *testing.T) {
 	})
 }
 
+func TestInPlaceRestoreNamesANodeThatMayRunOldFunctions(t *testing.T) {
+	t.Parallel()
+	withBackup(t, 1, func(t *testing.T, c *clustertest.Cluster, admin *clustertest.Client, _ []byte) {
+		const library = "#!lua name=l\nredis.register_function('f', function() return %d end)"
+		admin.MustDo("FUNCTION", "LOAD", fmt.Sprintf(library, 1))
+		var file bytes.Buffer
+		if _, err := backuptest.Save(c, "solo-1", &file); err != nil {
+			t.Fatal(err)
+		}
+		admin.MustDo("FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(library, 2))
+		c.Transfer("solo", "solo-1")
+		c.Transfer("system", "solo-1")
+		c.Net.Isolate("solo-3")
+		restore := &inPlaceRestore{Cluster: c, file: file.Bytes()}
+		for _, want := range []string{"[solo-3]", "[]"} { // the second restore changes no function
+			if r, _, err := restore.run("solo-1"); err != nil || fmt.Sprint(r.Unconfirmed) != want {
+				t.Fatalf("Replace = %+v, %v; want the unconfirmed nodes %s", r, err, want)
+			}
+		}
+	})
+}
+
 // TestRestoreReplacesFunctions checks that a restored cluster has the backup's functions instead of its own.
 func TestRestoreReplacesFunctions(t *testing.T) {
 	t.Parallel()
