@@ -356,10 +356,10 @@ class Update:
         """Returns an attribute that merge combines, although the record lacks it."""
         own = self._own_attributes()
         names = [name for name in own if name != "doc" and name not in fields and not name.startswith("_")]
-        if not names or self._writes_itself() or self._kind().merges_in_loop:
+        if not names or self._writes_itself():
             return None
         # A trial must not reach objects that the copies would share, such as a message that merge acknowledges.
-        plain = unstored.plain_copies(own)
+        plain = unstored.samples(own)
         return unstored.find(self, {**dict.fromkeys(own), **plain}, [name for name in names if name in plain])
 
     def _prefix(self) -> str:
@@ -503,7 +503,7 @@ class Update:
 
     def _plain_attributes(self) -> Dict[str, Any]:
         """Returns a copy of those that are plain data."""
-        return {name: copy.deepcopy(each) for name, each in self._own_attributes().items() if attributes.is_plain(each)}
+        return attributes.plain_copies(self._own_attributes())
 
     def _clone_with(self: T, state: Dict[str, Any], missing: Collection[str] = ()) -> T:
         """Returns a copy of this object with the attributes of a record.

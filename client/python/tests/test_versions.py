@@ -1,5 +1,6 @@
 """Tests that records survive other versions of a class, and those of other classes."""
 
+import asyncio
 import itertools
 import json
 import math
@@ -12,6 +13,7 @@ from typing import Any, Dict, List
 from unittest import mock
 
 import phonond
+import phonond.asyncio
 from phonond import fields
 from phonond._internal.jobs import claiming
 from phonond._internal.transport import packing
@@ -106,6 +108,24 @@ class VersionsTest(EventsCase):
             for value in values:
                 with self.subTest(value=value):
                     self.assertRaisesRegex(phonond.ConfigError, "combines seen", self.set_with, "seen", value, combine)
+
+    def test_asynchronous_merge_has_its_trial_in_the_applications_loop(self) -> None:
+        loops = set()
+
+        async def merge(update: Any, other: Any) -> None:
+            loops.add(asyncio.get_running_loop())
+            await asyncio.sleep(0)
+            update.seen += other.seen
+
+        async def work() -> None:
+            async with phonond.asyncio.Process(self.app) as process:
+                update = self.event(process, kind=self.kind(merge=merge))
+                update.seen = 1
+                with self.assertRaisesRegex(phonond.ConfigError, "combines seen"):
+                    await phonond.asyncio.LruCache().set("x", update)
+            self.assertEqual(loops, {asyncio.get_running_loop()})
+        asyncio.run(work())
+        self.assertRaisesRegex(phonond.ConfigError, "combines seen", self.set_with, "seen", 1, merge=merge)
 
     def test_attribute_that_is_stored_or_the_workers_own_is_accepted(self) -> None:
         def add_up_views(update: Any, other: Any) -> None:

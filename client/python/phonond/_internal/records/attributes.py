@@ -5,7 +5,7 @@ from collections import deque
 from datetime import date, time, timedelta
 from enum import Enum
 from numbers import Number
-from typing import Any
+from typing import Any, Dict
 from uuid import UUID
 
 CONTAINERS = dict, list, set, deque, bytearray
@@ -20,6 +20,11 @@ def is_plain(value: Any) -> bool:
     if isinstance(value, dict):
         return all(map(is_plain, value.items()))
     return isinstance(value, (*CONTAINERS, tuple, frozenset)) and all(map(is_plain, value))
+
+
+def plain_copies(attributes: Dict[str, Any]) -> Dict[str, Any]:
+    """Copies the attributes that are plain data. It raises rather than omit one, which would look like a change."""
+    return {name: copy.deepcopy(value) for name, value in attributes.items() if is_plain(value)}
 
 
 def unshared(value: Any) -> Any:

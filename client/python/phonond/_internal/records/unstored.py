@@ -7,7 +7,7 @@ from datetime import date, timedelta
 from numbers import Number
 from typing import Any, Iterable, Optional
 
-from .attributes import is_plain
+from .attributes import plain_copies
 from .payloads import Record, State
 
 # The numbers from which values are made up. They are valid years too.
@@ -17,13 +17,12 @@ _LOW, _HIGH = 1009, 2003
 _ELEMENTS = 20
 
 
-def plain_copies(attributes: State) -> State:
+def samples(attributes: State) -> State:
     """Returns abridged copies of the attributes that are plain data."""
-    copies = {}
+    copies: State = {}
     for name, value in attributes.items():
         with suppress(Exception):  # a subclass of dict may hold a lock, and a container may contain itself
-            if is_plain(value):
-                copies[name] = _abridged(copy.deepcopy(value))
+            copies.update(_abridged(plain_copies({name: value})))
     return copies
 
 
