@@ -112,10 +112,11 @@ func (c *Cache[T]) flushForClose(ctx, storing context.Context, last bool) (r clo
 	defer w.close()
 	c.lendValues(ctx, w, entries, nil)
 
-	// A large cache may take longer than the cluster has to respond, so the flush goes on while it makes progress.
+	// A large cache may take longer than the cluster has to respond, so the flush goes on while it makes progress. The
+	// session is no limit: a slow cluster lets it lapse, and the merges then continue in the next one.
 	var failed failures
+	limit := c.p.c.timeout
 	for before := len(entries); before > 0; before = len(failed) {
-		limit := c.p.closeTimeout()
 		limited, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no merge has succeeded for %v", limit))
 		var ended []generationID
 		ended, failed = c.flush(limited, entries)

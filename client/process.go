@@ -167,12 +167,13 @@ func (p *Process) ended() error { return context.Cause(p.ctx) }
 
 // Close flushes the process's caches, cancels its contexts, waits for background work such as a [Complete], and closes
 // the session, which releases everything it holds. If ctx is done, Close still tries for up to five seconds. If the
-// cluster does not respond in that time, within [Config.Timeout], or before the session expires, Close returns an error
-// and the session is left to expire. Close is idempotent. A [Complete] must not call it.
+// cluster does not respond in that time, or within [Config.Timeout], Close returns an error and the session is left to
+// expire. Close is idempotent. A [Complete] must not call it.
 //
-// The flush fails as [Cache.ExpireAll] does, and [Cache.All] then yields the remaining updates. It waits only for the
-// records that it finishes, for at most Config.Timeout; [Cache.Close] waits for all. It leaves out the updates that
-// Cache.All has yielded after a failed flush, because the program may have saved them.
+// The flush goes on while updates are being merged, even if the session is lost. It fails as [Cache.ExpireAll] does,
+// and [Cache.All] then yields the remaining updates. It waits only for the records that it finishes, for at most
+// Config.Timeout; [Cache.Close] waits for all. It leaves out the updates that Cache.All has yielded after a failed
+// flush, because the program may have saved them.
 func (p *Process) Close(ctx context.Context) error {
 	storing, cancel := withDelay(ctx, gracePeriod/2) // the rest is for the last merges and the session
 	defer cancel()
@@ -210,8 +211,7 @@ func (p *Process) Close(ctx context.Context) error {
 	return unflushed
 }
 
-// closeTimeout is how long Close waits for the cluster to respond. After the session's remaining TTL, the cluster has
-// expired the session anyway.
+// closeTimeout is how long Close tries to close the session. After its remaining TTL, the cluster has expired it anyway.
 func (p *Process) closeTimeout() time.Duration { return min(max(p.left(), time.Second), p.c.timeout) }
 
 // start runs f in the background, unless the process has ended.

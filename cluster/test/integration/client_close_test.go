@@ -179,6 +179,23 @@ func TestProcessCloseSendsOnlyWhatWasNotSaved(t *testing.T) {
 	}, oneNode)
 }
 
+func TestProcessCloseOutlastsALostSession(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(func(context.Context, string) error { return nil })
+		w := c.worker(t, &commitTap{}, d.update(false), quiet(client.CacheOptions{}))
+		defer w.cl.Close()
+		w.fill("k", 3)
+		session := w.p.Context()
+		w.net.down.Store(true)
+		<-session.Done()
+		time.AfterFunc(3*time.Second, func() { w.net.down.Store(false) })
+		if err := w.p.Close(t.Context()); err != nil || w.Len() != 0 {
+			t.Errorf("Close = %v, and leaves %d updates", err, w.Len())
+		}
+	}, oneNode)
+}
+
 func TestProcessCloseReportsWhatRemains(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
@@ -198,8 +215,8 @@ func TestProcessCloseReportsWhatRemains(t *testing.T) {
 		began = time.Now()
 		err := w.p.Close(t.Context())
 		unmerged := errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrUnknownOutcome)
-		if !unmerged || errors.Is(err, client.ErrPending) || time.Since(began) > 6*time.Second {
-			t.Errorf("Close in an outage = %v after %v, want an error within the TTL", err, time.Since(began))
+		if !unmerged || errors.Is(err, client.ErrPending) || time.Since(began) > client.DefaultTimeout+3*time.Second {
+			t.Errorf("Close in an outage = %v after %v, want an error within the timeout", err, time.Since(began))
 		}
 		w.net.down.Store(false)
 		if left := maps.Collect(w.All()); len(left) != 3 {
