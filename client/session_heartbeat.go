@@ -102,7 +102,7 @@ func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 		p.confirm(sent) // a search for orphans that times out must not cost the session
 	}
 	if hasLosses || mayHaveOrphans {
-		if err := p.reconcile(conn, max(limit, min(time.Second, p.o.TTL/heartbeatsPerTTL))); err != nil {
+		if err := p.reconcile(conn, p.reconcileTimeout(limit)); err != nil {
 			return err
 		}
 	}
@@ -112,4 +112,10 @@ func (p *Process) heartbeat(conn *dedicatedConn, limit time.Duration) error {
 	p.mu.Unlock()
 	p.confirm(sent)
 	return nil
+}
+
+// reconcileTimeout limits the search that follows a heartbeat with the given limit. That grows after failures, which
+// include searches that time out, until the search and the pause after it would outlast the session.
+func (p *Process) reconcileTimeout(limit time.Duration) time.Duration {
+	return min(max(limit, time.Second), p.o.TTL/heartbeatsPerTTL)
 }

@@ -29,3 +29,23 @@ func TestSlowSearchForOrphansDoesNotCostTheSession(t *testing.T) {
 		t.Errorf("the keepalive has not extended the session; the node has received %q", node.Received())
 	}
 }
+
+// After a failure, a heartbeat may have most of the TTL to connect.
+func TestSlowSearchForOrphansLeavesTimeForTheNextHeartbeat(t *testing.T) {
+	t.Parallel()
+	node := clienttest.Start(t, map[string]any{
+		"SESSION.OPEN":      "session",
+		"SESSION.KEEPALIVE": []any{6000, 0},
+		"SESSION.CLOSE":     1,
+		"SESSION.INFO":      clienttest.Never{},
+	})
+	const ttl = 6 * time.Second
+	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: ttl})
+	conn := p.c.newDedicatedConn(ttl, 0)
+	defer conn.close()
+	p.scheduleOrphanScan()
+	began := time.Now()
+	if err := p.heartbeat(conn, ttl*3/4); !isUnavailable(err) || time.Since(began) > ttl*2/3 {
+		t.Errorf("heartbeat = %v after %v, want a timeout that leaves time for the pause", err, time.Since(began))
+	}
+}
