@@ -79,8 +79,8 @@ type AggregatorOptions[K comparable, V any] struct {
 	// StoreOnce replaces DB and Store for other databases. It may be called again with the same key and rows, and must
 	// then change nothing. It must store either all rows or none.
 	//
-	// After a [Permanent] error, it gets each half of the rows under a new key. So it must reject a key again that it
-	// has rejected once, or those halves count twice.
+	// After a [Permanent] error, it gets each half of the rows under a new key. No later attempt offers the whole,
+	// but a call that has exceeded StoreTimeout may still arrive, so it should go on rejecting a rejected key.
 	StoreOnce func(ctx context.Context, idempotencyKey string, rows []Row[K, V]) error
 	// Every is the interval: a key is stored at most once in each. Default [DefaultInterval].
 	Every time.Duration

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"phonond/client/internal/sqltable"
+	"phonond/client/internal/wire"
 )
 
 // rowsAttempt is one attempt to store a generation. Once the claim is lost, the cluster refuses its commands.
@@ -132,7 +133,20 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 	// A row with an absent field keeps its place, so that the halves are those of a worker that can store it.
 	all = slices.DeleteFunc(all, func(r readRow[K, V]) bool { return r.err != nil && !errors.Is(r.err, errAbsent) })
 	slices.SortFunc(all, func(x, y readRow[K, V]) int { return cmp.Compare(x.key(), y.key()) })
+	split, err := a.readSplits(ctx)
+	if err != nil {
+		return err
+	}
 	err = a.bisect(all, "", func(rows []readRow[K, V], path string) (rejection, err error) {
+		if split[path] {
+			return errSplit, nil
+		}
+		if whole := path[:max(len(path)-1, 0)]; path != "" && !split[whole] {
+			if _, err := a.cluster.call(ctx, "AGG.SPLIT", a.token, whole); err != nil {
+				return nil, err
+			}
+			split[whole] = true
+		}
 		key := fmt.Sprintf("%d:%s:%d", a.cluster.c.options.DB, a.cluster.schema.name, a.oldest)
 		if path != "" {
 			key += ":" + path
@@ -160,6 +174,19 @@ func (a *rowsAttempt[K, V]) storeUnguarded(ctx context.Context) error {
 		a.reportRejections()
 	}
 	return Classify(err)
+}
+
+var errSplit = errors.New("an earlier attempt has halved these rows")
+
+// readSplits returns the paths of the rows that earlier attempts have halved. StoreOnce must not get those again: it
+// might take them now, although it has stored a half under another key.
+func (a *rowsAttempt[K, V]) readSplits(ctx context.Context) (map[string]bool, error) {
+	paths, err := wire.Decode[[]string](a.cluster.call(ctx, "AGG.SPLIT", a.token))
+	split := make(map[string]bool, len(paths))
+	for _, path := range paths {
+		split[path] = true
+	}
+	return split, err
 }
 
 // rejectUnfit rejects the rows that have an error.

@@ -29,6 +29,34 @@ func storeAll[V any](t *testing.T, c *client.Client, name string) map[string][]c
 	return stored
 }
 
+func TestStoreOnceNeverGetsRowsAgainThatWereHalved(t *testing.T) {
+	type count struct {
+		N int64 `aggregate:"n,sum"`
+	}
+	ctx, c, name := t.Context(), clientWith(t, client.Config{}), rand.Text()
+	first := must(client.NewAggregator(ctx, c, name, client.AggregatorOptions[string, count]{
+		OnError: func(error) {},
+		StoreOnce: func(_ context.Context, _ string, rows []client.Row[string, count]) error {
+			switch {
+			case len(rows) > 1:
+				return client.Permanent(errors.New("rejected"))
+			case rows[0].Key != "a":
+				return errors.New("the database is down")
+			}
+			return nil
+		},
+	}))
+	for _, key := range []string{"a", "b", "c", "d"} {
+		check(first.Add(ctx, key, count{1}))
+	}
+	if err := first.Close(ctx); !errors.Is(err, client.ErrPending) {
+		t.Fatalf("Close = %v, want ErrPending", err)
+	}
+	if got := fmt.Sprint(storeAll[count](t, c, name)); got != "map[00:[{a {1}}] 01:[{b {1}}] 1:[{c {1}} {d {1}}]]" {
+		t.Errorf("the next worker has stored %s", got)
+	}
+}
+
 func TestAbsentFieldIsADeadLetterUntilItIsAPointer(t *testing.T) {
 	type old struct {
 		N int64 `aggregate:"n,sum"`

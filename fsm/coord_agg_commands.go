@@ -70,6 +70,9 @@ var aggregatorCommands = aggregatorGroup(
 	write("agg.defer", -5, 1, listingParts(aggDeferCmd), "aggregator token error row [row ...]",
 		"Moves rows of the claimed generation to the open one. Returns how many it has found.").
 		Complexity("O(R*log(N))"),
+	write("agg.split", -3, 1, aggSplitCmd, "aggregator token [path]",
+		"Records that a worker without a guard has halved some rows of the claimed generation, or else returns the recorded paths.").
+		CallLevel(bindingsLevel).Precheck(aggSplitNoOp).Complexity("O(R*log(R))"),
 	write("agg.done", -3, 1, listingParts(aggDoneCmd), "aggregator token [positions]",
 		"Deletes the claimed generation, which is stored.").
 		Complexity("O(S)"),

@@ -31,6 +31,7 @@ const (
 	refusalPart      = "refusal"      // a string with a TTL: see [refusal]
 	fingerprintsPart = "fingerprints" // a hash from each source to its [aggregate.Fingerprint]
 	ledgerPart       = "ledger"       // a hash of the deferred rows: see [txn.recordDeferrals]
+	splitsPart       = "splits"       // a hash from a path to its generation: see [aggSplitCmd]
 )
 
 const partInfix = ".aggregator."
@@ -54,7 +55,7 @@ func (r resource) hasTag() bool {
 }
 
 var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|` +
-	`fold|index\.dead|(index\.)?rows\.\d+)`)
+	`splits|fold|index\.dead|(index\.)?rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -104,7 +105,7 @@ func (t *txn) deleteParts(r resource) {
 	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
 	}
-	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart)
+	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart, splitsPart)
 }
 
 // deleteBoundParts deletes parts that exist only from feature.Bindings on.

@@ -382,6 +382,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	}
 	t.pruneLedger(a, c.generation)
 	t.deleteKeyed(a.resource, rowsPart(c.generation))
+	t.deleteBoundParts(a.resource, splitsPart)
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
 	t.requeueDeferred(a, c.job)

@@ -255,6 +255,7 @@
 //     position at which it began if none is counted
 //   - ledger: a hash with a list for each deferred row, named "GENERATION:KEY": the generation that it has moved to, and
 //     its values. The empty name has the size of the rows that the next binding holds
+//   - splits: a hash with the generation of each path that AGG.SPLIT has recorded
 //   - older: a hash with the generation of each dead letter's predecessor for the same key
 //   - moved: a string with a token from the last time that a row moved to or from the dead letters
 //   - fold: a string that holds a list: the fold of AGG.INDEX, and its cursor

@@ -17,9 +17,9 @@
 //     replies, or their entry has allocated much; the request "acknowledge"; the digest covers only the length and
 //     the end of a long string
 //   - Level 10, for SORT with patterns: its migration number counts in the log; an in-place restore fences it
-//   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, SAMPLES in
-//     AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred rows;
-//     refusals in REF.RECORDS
+//   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, AGG.SPLIT,
+//     SAMPLES in AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred
+//     rows; refusals in REF.RECORDS
 //   - Level 10, for LOCK.TOP: "foremost.among"
 //   - Level 10, for regions: groups of two voters in each of two regions; "lossless" and "earlier_loss" in a
 //     recovered group's metadata

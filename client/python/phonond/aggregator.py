@@ -93,8 +93,8 @@ class Aggregator(Generic[V]):
     least once per interval, and meanwhile the cluster holds each key at most twice.
 
     Without connect, store gets all rows of an interval. It must store all or none of them, and nothing if it has stored
-    that idempotency key. After a PermanentError, it gets each half under a new key. So it must reject a key again that
-    it has rejected once, or those halves count twice.
+    that idempotency key. After a PermanentError, it gets each half under a new key. No later attempt offers the whole,
+    but a call that has exceeded its timeout may still arrive, so store should go on rejecting a rejected key.
 
     :param fields: the operator of each field: "sum", "min", "max" or "last"
     :param connect: opens a connection to PostgreSQL, SQLite or MySQL, which is closed after each use. It may also be a

@@ -272,6 +272,23 @@ class AggregatorTest(AggregatorCase):
             until(lambda: self.records("dead"))
         self.assertEqual(sorted(row["key"] for rows in stored.values() for row in rows), ["a", "c", "d"])
 
+    def test_store_without_connect_never_gets_rows_again_that_were_halved(self) -> None:
+        stored: Dict[str, List[str]] = {}
+        rejected = {"b"}
+
+        def store(key: str, rows: List[Any]) -> None:
+            if rejected and stored:  # the worker fails after "a", and the cause is mended before the next attempt
+                rejected.clear()
+                raise ConnectionError("the database is down")
+            if any(row["key"] in rejected for row in rows):
+                raise phonond.PermanentError("no")
+            stored.setdefault(key, [row["key"] for row in rows])
+        with self.adder() as views:
+            views.add_many((key, {"n": 1}) for key in "abcd")
+        with self.adder(store=store, every=0.05):
+            until(lambda: any("d" in keys for keys in stored.values()))
+        self.assertEqual(list(stored.values()), [["a"], ["b"], ["c", "d"]])
+
     def test_positions_come_from_the_database_after_the_cluster_has_lost_them(self) -> None:
         with self.storer() as views:
             views.add("home", {"n": 1}, source="log", position=1)

@@ -188,7 +188,7 @@ var handWritten = map[string]string{
 	"agg.claim": "agg PROCESS OPTION SESSION EVERY 1 FIELDS 1 n", "agg.read": "agg TOKEN 0 FIELDS 1 n",
 	"agg.reject": "agg TOKEN row error", "agg.done": "agg TOKEN", "agg.forget": "agg log",
 	"agg.get":   "agg row FIELDS 1 n",
-	"agg.defer": "agg TOKEN error row",
+	"agg.defer": "agg TOKEN error row", "agg.split": "agg TOKEN 0",
 	"agg.check": "agg 0 TOKEN", "agg.peek": "agg FIELDS 1 n", "agg.incarnation": "agg", "agg.resolve": "agg REPLAY",
 	"agg.bind": "agg store", "agg.sources": "agg", "agg.begin": "agg log 2", "agg.differs": "agg log 1",
 	"agg.sample": "agg log 1 1:00000000 00000000", "agg.index": "agg u", "agg.guard": "agg 0 store 0 EMPTY CLUSTER",

@@ -77,6 +77,7 @@ var placeholders = byName(map[string]string{
 	"state":                               "open",
 	"aggregator/token":                    "@aggregator-token",
 	"aggregator/fold":                     "u",
+	"aggregator/path":                     "0",
 	"aggregator/field":                    "n",
 	"aggregator/source aggregator/writer": "@new",
 	"aggregator/target":                   "store",

@@ -313,8 +313,14 @@ class _Attempt:
         cluster.check_binding()
         store = self._destination.target
         prefix = f"{cluster.client.db}:{cluster.schema.name}:{self.claim.oldest}"
+        split = {path.decode() for path in cluster.call("AGG.SPLIT", self.claim.token)}
 
         def write(page: Page, path: str) -> Optional[Exception]:
+            if path in split:  # store might take them now, although it has stored a half under another key
+                return PermanentError("an earlier attempt has halved these rows")
+            if path and path[:-1] not in split:
+                cluster.call("AGG.SPLIT", self.claim.token, path[:-1])
+                split.add(path[:-1])
             self.renew()
             assert callable(store)
             try:
