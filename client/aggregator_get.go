@@ -31,6 +31,7 @@ type unstored struct {
 	fold         any   // the string by which similar keys were found, or nil if the cluster's index is incomplete
 	crowded      bool  // there are too many similar keys to list
 	byKey        map[string]pendingRows
+	destination  string // the table that the workers store in, or "" if that is unknown
 }
 
 // pendingRows are not in the table. Each is a generation, and then the cell of each field. The oldest is first.
@@ -171,7 +172,7 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	if redis.HasErrorPrefix(err, "KEYTYPE") {
 		return u, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	const elements = 9
+	const elements = 10
 	switch {
 	case err != nil:
 		return u, err
@@ -184,6 +185,7 @@ func (a *aggregatorCluster) unstored(ctx context.Context, key string) (u unstore
 	u.uncompared, _ = reply[4].(int64)
 	u.moved, _ = reply[5].(int64)
 	u.fold, u.crowded = reply[7], reply[8] == nil
+	u.destination, _ = reply[9].(string)
 	similar, _ := reply[8].([]any)
 	u.byKey = make(map[string]pendingRows, 1+len(similar))
 	for _, element := range append(similar, []any{key, reply[3], reply[6]}) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"phonond/client/internal/sqltable"
 )
@@ -50,6 +51,9 @@ func (a *Aggregator[K, V]) queryTable(
 			return answer, err
 		}
 	}
+	if err := a.checkDestination(ctx, db, layout, u.destination); err != nil {
+		return answer, err
+	}
 
 	q := tableQuery{db: db, layout: layout, guard: &sqltable.Guard{DB: a.guard.number, Name: a.guard.name}, key: key}
 	answer, err = q.answer(ctx, u)
@@ -57,6 +61,37 @@ func (a *Aggregator[K, V]) queryTable(
 		err = fmt.Errorf("%w: the table %s cannot hold the key: %w", ErrRecord, a.table.Name, err)
 	}
 	return answer, markUnfit(advisePooler(err))
+}
+
+// namedLayout is a table's resolved name, which is as fresh as the layout.
+type namedLayout struct {
+	layout *sqltable.Layout
+	name   string
+}
+
+// checkDestination returns an error if the workers store in another table than the one that this process reads. The
+// guard would match all the same, because the tables of a database share phonond_aggregators.
+func (a *Aggregator[K, V]) checkDestination(
+	ctx context.Context, db sqltable.Database, layout *sqltable.Layout, destination string,
+) error {
+	theirs, known := strings.CutPrefix(destination, tableDestination)
+	if !known {
+		return nil
+	}
+	own := a.table.named.Load()
+	if own == nil || own.layout != layout {
+		name, err := layout.ResolvedName(ctx, db)
+		if err != nil {
+			return advisePooler(err)
+		}
+		own = &namedLayout{layout: layout, name: name}
+		a.table.named.Store(own)
+	}
+	if name := a.cluster.schema.name; !strings.EqualFold(own.name, theirs) {
+		return fmt.Errorf("%w: %s is stored in the table %s, but this process reads %s; name the right table, or see "+
+			"\"%s\"", ErrMismatch, name, theirs, own.name, resolveCommand(name))
+	}
+	return nil
 }
 
 // tableQuery asks the database about a key.

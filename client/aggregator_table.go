@@ -24,6 +24,7 @@ type table struct {
 	sqltable.Table
 	// known is what the catalog said when it was last read, or nil after a failure. It spares Get that query.
 	known      atomic.Pointer[sqltable.Layout]
+	named      atomic.Pointer[namedLayout]
 	layoutTime time.Duration
 	decimals   []int // the indexes of the fields that are decimals
 }

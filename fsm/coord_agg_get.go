@@ -52,7 +52,7 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 
 // aggGetCmd implements AGG.GET aggregator row FIELDS numfields field [field ...]. The reply is:
 //
-//	stored open-generation tags rows uncompared moved letters fold [[row rows letters] ...]
+//	stored open-generation tags rows uncompared moved letters fold [[row rows letters] ...] table
 //
 // rows lists the unstored rows with the key, and letters its dead letters, each as [generation value ...] and oldest
 // first. The client then reads the table's row and the guard in one snapshot, and adds the rows of the generations
@@ -70,6 +70,9 @@ func (v *view) checkShape(a *aggregator, key []byte) (errReply resp.Value) {
 // The last list has the other keys that the fold takes for similar, or is nil if they are too many. The client counts
 // those that its database takes for the same. If fold is nil, or not the one that the table needs, the reply may lack
 // rows or letters, and the client calls AGG.INDEX first.
+//
+// table is the destination, if the database has named it. One guard table serves all tables of a database, so the guard
+// does not show whether the client reads the right one.
 func aggGetCmd(v *view, args [][]byte) resp.Value {
 	a, errReply := v.aggregator(args[1])
 	if errReply.IsError() {
@@ -100,7 +103,11 @@ func aggGetCmd(v *view, args [][]byte) resp.Value {
 	case !v.legacyUnbound():
 		reply = append(reply, resp.Int64(int64(v.lastMove(a))), q.letters(v, key))
 		fold, similar := q.similar(v, key)
-		reply = append(reply, fold, similar)
+		table := ""
+		if d := v.destination(a.resource); d.exact {
+			table = string(d.destination)
+		}
+		reply = append(reply, fold, similar, resp.Str(table))
 	case a.deferral != 0:
 		reply = append(reply, resp.Int64(int64(a.deferral)))
 	}

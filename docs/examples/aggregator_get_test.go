@@ -17,6 +17,22 @@ import (
 	"phonond/client"
 )
 
+func TestGetRefusesATableThatTheAggregatorHasLeft(t *testing.T) {
+	inEachDatabase(t, func(t *testing.T, d *database) {
+		d.exec(t, "CREATE TABLE totals (k varchar(20) PRIMARY KEY, n bigint)")
+		startTable(t, d, inViews).add("/", count{1}).close()
+		reader := startTable(t, d, inViews, noStore).want("/", count{1})
+
+		d.exec(t, "INSERT INTO totals SELECT page, n FROM views")
+		cluster := connect(t, 0).Redis()
+		cluster.Do(t.Context(), "AGG.BIND", d.name, "table:totals") // the refusal says what to adopt
+		check(t, cluster.Do(t.Context(), "AGG.RESOLVE", d.name, "ACCEPT").Err())
+		startTable[string, count](t, d).add("/", count{1}).close().want("/", count{2})
+		_, _, err := reader.Get(t.Context(), "/")
+		wantError(t, err, client.ErrMismatch, "totals, but this process reads .*views")
+	})
+}
+
 func TestGetLiesBetweenTheFlushedAndTheAddedEvents(t *testing.T) {
 	inEachTableDatabase(t, func(t *testing.T, d *database) {
 		if d.kind == "sqlite" {

@@ -1,5 +1,7 @@
 """Tests that get counts dead letters, and each spelling of a key."""
 
+import os
+import sqlite3
 import threading
 import uuid
 from collections import defaultdict
@@ -71,6 +73,36 @@ class DeadLettersTest(TableCase):
         self.store_rows(("b", {"n": 0.5}))
         self.assertRaisesRegex(phonond.ConfigError, "cannot hold a float.*phononctl records", self.reader.get, "b")
         self.assertEqual(self.reader.get("a"), {"n": 60, "who": "ann"})
+
+
+class OtherDatabaseTest(TableCase):
+    """A worker that only gets has no storer to check the guard's binding."""
+
+    def store_one(self, **options: Any) -> None:
+        with self.table(**options) as writer:
+            writer.add("/", {"n": 1})
+
+    def test_copy_is_refused_once_it_lacks_a_record(self) -> None:
+        self.store_one()
+        copy = f"{self.path}.copy"
+        self.sql(f"VACUUM INTO '{copy}'")
+        self.addCleanup(os.remove, copy)
+        reader = self.table(store=False, connect=lambda: sqlite3.connect(copy))
+        self.assertEqual(reader.get("/"), {"n": 1})
+        self.store_one()
+        self.assertRaisesRegex(phonond.MismatchError, "is behind", reader.get, "/")
+
+    def test_table_that_the_aggregator_has_left_is_refused(self) -> None:
+        self.store_one()
+        reader = self.table(store=False)
+        self.assertEqual(reader.get("/"), {"n": 1})
+        self.sql("CREATE TABLE moved (page TEXT PRIMARY KEY, n BIGINT)")
+        self.sql("INSERT INTO moved SELECT * FROM counts")
+        self.assertRaises(phonond.MismatchError, self.store_one, table="moved")
+        self.client.execute("AGG.RESOLVE", self.name, "ACCEPT")
+        self.store_one(table="moved")
+        self.assertRaisesRegex(phonond.MismatchError, "main.moved, but this process reads main.counts", reader.get, "/")
+        self.assertEqual(self.table(store=False, table="MOVED").get("/"), {"n": 2})
 
 
 class Spellings:

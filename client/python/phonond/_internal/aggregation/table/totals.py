@@ -23,7 +23,7 @@ from ..errors import UnfitError
 from ..rows import Row
 from ..session import Session
 from ..verdicts import Verdicts
-from .catalog import Name
+from .catalog import Name, resolved_name
 from .columns import Column
 from .layout import read_layout
 from .readers import Readers
@@ -48,6 +48,7 @@ class _Unstored(NamedTuple):
     letters: _Rows
     fold: Optional[bytes]  # None if the cluster's index is incomplete
     similar: Optional[List[List[Any]]]  # other keys, each with its rows and letters, or None if they are too many
+    destination: bytes  # the table that the workers store in, or empty if that is unknown
 
     def of(self, cell: bytes, spellings: Sequence[bytes]) -> Tuple[_Rows, _Rows]:
         """Returns the rows and the letters of the key and of some similar ones."""
@@ -77,7 +78,7 @@ class Totals:
         self._schema = cluster.schema
         self._name = name
         self._readers = Readers(connect, cluster.client.timeout)
-        self._known: Optional[Tuple[Table, Spellings]] = None  # None after a failure: the table may have been altered
+        self._known: Optional[Tuple[Table, Spellings, Name]] = None  # None after a failure: the table may be altered
 
     def close(self) -> None:
         self._readers.close()
@@ -149,8 +150,10 @@ class Totals:
                 known = self._known
                 if known is None or is_stale(known[0].layout):
                     layout = read_layout(session, self._name, self._schema)
-                    known = self._known = Table(layout), Spellings(session, layout.keys)
-                table, spellings = known
+                    name = resolved_name(session, self._name)
+                    known = self._known = Table(layout), Spellings(session, layout.keys), name
+                table, spellings, name = known
+                self._check_destination(".".join(name), reply.destination.decode().partition(":")[2])
                 guard, stored = table.read(session, (self._cluster.client.db, self._schema.name), key)
                 self._check_behind(guard, reply.lowest)  # in here, so that a connection to a former primary is replaced
                 fold = spellings.fold(cell)
@@ -180,6 +183,13 @@ class Totals:
         except (ConfigError, EncodingError) as error:
             self._known = None
             raise _with_letters(error, letters)
+
+    def _check_destination(self, own: str, theirs: str) -> None:
+        """The guard would match all the same, because the tables of a database share phonond_aggregators."""
+        if theirs and own.lower() != theirs.lower():
+            name = self._schema.name
+            raise MismatchError(f"{name} is stored in the table {theirs}, but this process reads {own}. Name the right "
+                                f'table, or see "phononctl records resolve {shlex.quote(name)}"')
 
     def _check_behind(self, guard: int, lowest: int) -> None:
         if guard < 0:
