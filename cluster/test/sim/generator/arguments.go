@@ -47,6 +47,7 @@ var values = map[string]string{
 	"aggregator/positions":                 "a=1",
 	"aggregator/guard":                     "0 1 9223372036854775807",
 	"aggregator/fold":                      `u u * ""`,
+	"aggregator/path":                      `"" 0 1 01`,
 	"aggregator/target":                    "table:a table:a table:b store unguarded",
 	"aggregator/head":                      `"" 1:0000000a 1:0000000a,2:0000000b`,
 	"aggregator/tail":                      "0000000a 0000000b",
