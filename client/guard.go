@@ -49,7 +49,7 @@ func (c *Client) CheckGuard(ctx context.Context, rows []GuardRow, marks map[stri
 	text := strings.Join(words, " ")
 	commands := make([][]any, len(rows))
 	for i, row := range rows {
-		commands[i] = []any{"REF.GUARD", row.Resource, wire.Uint(row.Generation), wire.Uint(row.Guard), text}
+		commands[i] = []any{"REF.GUARD", row.Resource, wire.Uint(row.Generation), wire.Uint(row.Guard), text, wire.Uint(row.Token)}
 	}
 
 	verdict := GuardVerdict{Store: make([]bool, len(rows)), Marks: map[string]int64{}}

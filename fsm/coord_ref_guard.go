@@ -19,10 +19,11 @@ import (
 // Another cluster may have written that table, so the worker lets the cluster decide what becomes of each record. It
 // asks after it has locked the resource's row, and before it writes the record:
 //
-//	REF.GUARD resource generation guard marks  ->  [store|stored, [name value ...]], or an error
+//	REF.GUARD resource generation guard marks [token]  ->  [store|stored, [name value ...]], or an error
 //
 // guard is the row's generation. One below the record's may be given as 0. marks are the table's rows with db = -1, as
-// "name value name value ...", in any order: see [tableMarks]. The worker then does this:
+// "name value name value ...", in any order: see [tableMarks]. token is that of the worker's claim, which is otherwise
+// taken to be the current one. The worker then does this:
 //
 //   - store: it writes the record, and sets the row to the record's generation, even if that lowers it.
 //   - stored: it skips the record.
@@ -39,7 +40,7 @@ import (
 // its next attempt take the table over for all resources. If that record is possibly stored, an error would roll them
 // back. So it gets "stored", and REF.DONE makes it a dead letter.
 var guardCommands = cmddef.Group("reference",
-	write("ref.guard", 5, 1, refGuardCmd, "resource generation guard marks",
+	write("ref.guard", -5, 1, refGuardCmd, "resource generation guard marks [token]",
 		"Compares a guard table with the cluster's state. Returns 'store' or 'stored', and the marks to write.").
 		Flags(command.Lineage|command.NoScript|command.NoMulti).MoreKeys(refKeys).Precheck(refGuardNoOp).
 		CallLevel(bindingsLevel).Complexity("O(C)"),
@@ -83,6 +84,7 @@ type recordCheck struct {
 	marks             tableMarks
 	seen              seenTable
 	lastToken         uint64
+	claim             uint64 // the token of the worker's claim, or 0 if that has ended
 	record            recordRow
 	queued            bool // the record is a completion or a dead letter, and so has not been reported as stored
 	checked           bool // see [checkedField]
@@ -91,8 +93,17 @@ type recordCheck struct {
 
 func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Value) {
 	cluster, ok := lineage.Parse(string(args[len(args)-1]))
-	if !ok || len(args) != 6 {
+	if !ok || len(args) < 6 {
 		return q, errtext.Lineage
+	}
+	var token uint64
+	switch {
+	case len(args) > 7:
+		return q, resp.ErrSyntax
+	case len(args) == 7:
+		if token, errReply = parseToken(args[5]); errReply.IsError() {
+			return q, errReply
+		}
 	}
 	q.resource = resource(args[1])
 	if q.generation, errReply = parseGeneration(args[2]); errReply.IsError() {
@@ -112,6 +123,9 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 	q.lastToken = v.machine().LastToken()
 	q.record = v.findRecord(q.resource, q.generation)
 	q.queued = q.record.state != "" && q.record.state != stateOpen
+	if x := q.record.holder; q.record.state == stateExecuting && (token == 0 || token == x.Token) {
+		q.claim = x.Token
+	}
 	if q.queued {
 		doubted, checked := guardField(h, checkedField, q.record.prefix)
 		_, accepted := guardField(h, acceptedField, q.record.prefix)
@@ -141,10 +155,9 @@ func (q *recordCheck) highest() uint64 { return max(q.guard, q.marks.token) }
 // behind reports whether the table lacks a mark that it has had. The worker may have read it before that.
 func (q *recordCheck) behind() bool { return q.marks.progress < q.seen.progress }
 
-// claimedAfter reports whether the worker has begun its transaction after the group had reached a token.
-func (q *recordCheck) claimedAfter(token uint64) bool {
-	return q.record.holder == nil || q.record.holder.Token > token
-}
+// claimedAfter reports whether the worker has begun its transaction after the group had reached a token. One whose
+// claim has ended may have read the table at any time. It cannot report the record as stored, so it can lose nothing.
+func (q *recordCheck) claimedAfter(token uint64) bool { return q.claim > token }
 
 // mismatch returns the error for a table that this cluster must not write.
 func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
@@ -160,8 +173,7 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
 	case q.highest() > q.lastToken:
 		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
-	// A worker whose claim has ended may have read the table at any time.
-	case q.queued && q.behind() && q.record.holder != nil && q.claimedAfter(q.seen.since):
+	case q.behind() && q.claimedAfter(q.seen.since):
 		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.resource.shellWord())
 	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)

@@ -44,7 +44,7 @@ func (c guardedCluster) restoredAs(t *testing.T, id string) guardedCluster {
 }
 
 // transact is a worker's transaction. It returns the reply of REF.GUARD.
-func (c guardedCluster) transact(d *guardTable, resource string, generation int64, payload string) resp.Value {
+func (c guardedCluster) transact(d *guardTable, resource string, generation int64, payload string, token ...string) resp.Value {
 	var marks []string
 	for _, name := range slices.Sorted(maps.Keys(d.marks)) {
 		marks = append(marks, fmt.Sprint(name, " ", d.marks[name]))
@@ -52,8 +52,8 @@ func (c guardedCluster) transact(d *guardTable, resource string, generation int6
 	if len(d.guards)+len(d.marks) == 0 {
 		marks = []string{"empty 1"}
 	}
-	v := c.do("REF.GUARD", resource, fmt.Sprint(generation), fmt.Sprint(d.guards[resource]), strings.Join(marks, " "),
-		c.identity.String())
+	args := []string{"REF.GUARD", resource, fmt.Sprint(generation), fmt.Sprint(d.guards[resource]), strings.Join(marks, " ")}
+	v := c.do(slices.Concat(args, token, []string{c.identity.String()})...)
 	if v.IsError() {
 		return v
 	}
@@ -73,7 +73,7 @@ func (c guardedCluster) attempt(d *guardTable, resource, want string) {
 	claimed := c.claim(resource)
 	wantOutcome(c.t, claimed, "claimed")
 	token := fmt.Sprint(claimed.Elems[2].Int)
-	v := c.transact(d, resource, claimed.Elems[1].Int, claimed.Elems[4].Str)
+	v := c.transact(d, resource, claimed.Elems[1].Int, claimed.Elems[4].Str, token)
 	switch text, uncertain := strings.CutPrefix(v.Str, "UNCERTAIN "); {
 	case !v.IsError():
 		wantOutcome(c.t, v, want)
@@ -500,9 +500,17 @@ func TestWorkerWhoseClaimHasEndedRaisesNoAlarm(t *testing.T) {
 	c.progress(d, "a")
 	c.track("slow", "1", "NOCLAIM")
 	claim, old := c.claim("slow"), d.clone()
-	c.do("REF.YIELD", "slow", fmt.Sprint(claim.Elems[2].Int))
+	generation, token := claim.Elems[1].Int, fmt.Sprint(claim.Elems[2].Int)
+	c.do("REF.YIELD", "slow", token)
 	c.progress(d, "a")
-	wantOutcome(t, c.transact(old, "slow", claim.Elems[1].Int, "1"), "store")
+	for range 2 { // without a successor, and with one
+		wantOutcome(t, c.transact(old.clone(), "slow", generation, "1", token), "store")
+		wantOutcome(t, c.transact(newGuardTable(), "slow", generation, "1", token), "store")
+		c.claim("slow")
+	}
+	if v := c.transact(old, "slow", generation, "1", "0"); !strings.HasPrefix(v.Str, tableBehind) {
+		t.Errorf("a worker that names no claim got %v", v)
+	}
 }
 
 func TestMarkFromAFastClockHidesNoLoss(t *testing.T) {

@@ -306,7 +306,8 @@ async def _store(
     keys = [(each._process.client.db, await table.row_name(each._process.client.db, each.resource_id))
             for each in records]
     locked = await table.lock(keys)
-    rows = [guards.Row(each._process.client._pool, each.resource_id, each.generation, abs(locked[key]))
+    rows = [guards.Row(each._process.client._pool, each.resource_id, each.generation, abs(locked[key]),
+                       each._claim_token)
             for each, key in zip(records, keys)]
 
     marks = [replies.text(mark) for mark in empty + await table.column(_FIND_MARKS)]

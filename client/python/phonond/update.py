@@ -33,7 +33,7 @@ _LONGEST_AGE = 1e9
 _INTERNAL = payloads.IDENTITY | {
     "doc", "init_cache", "hard_session", "soft_session", "_given_process", "_process", "_block", "_pid", "_delivery",
     "_forced", "_began", "_touched", "_last_written", "_fixed_resource_id", "_carrier", "_sent_by_force",
-    "_state_when_empty", "_remainder", "_diff_totals", "_on_complete_args"}
+    "_claim_token", "_state_when_empty", "_remainder", "_diff_totals", "_on_complete_args"}
 
 T = TypeVar("T", bound="Update")
 
@@ -93,6 +93,7 @@ class Update:
 
     generation = 0  # during execute, the record's generation, which increases with each completion
 
+    _claim_token = 0  # during execute, the fencing token of this attempt
     _fixed_resource_id: Optional[str] = None
     _carrier: Optional[Delivery] = None  # the cache entry into which this update was merged
     _sent_by_force = False  # whether force_expiry sent the change before the update was put into a cache

@@ -132,15 +132,10 @@ func (c *recordWorker) check(resource string, generation, token int64, events []
 			marks = []string{"empty", "1"}
 		}
 		guard, foreign, began := table.guards[resource], table.foreign, c.now()
-		v, err := c.call(do, "REF.GUARD", resource, generation, guard, strings.Join(marks, " "))
+		v, err := c.call(do, "REF.GUARD", resource, generation, guard, strings.Join(marks, " "), token)
 		switch {
 		case strings.HasPrefix(v.Str, "MISMATCH "):
-			var failed resp.Value
-			failed, err = c.call(do, "REF.FAIL", resource, token, v.Str)
-			// The marks of a worker that has lost its claim may be outdated, and its refusal stops nobody.
-			if strings.Contains(v.Str, "has lost writes") && len(failed.Elems) == 0 {
-				break
-			}
+			_, err = c.call(do, "REF.FAIL", resource, token, v.Str)
 			if !table.sabotaged {
 				c.mismatches = append(c.mismatches, began)
 			} else if err == nil {

@@ -19,6 +19,7 @@ class Row(NamedTuple):
     resource: str
     generation: int
     guard: int
+    token: int  # that of the claim, or 0 if it is unknown
 
 
 class UncheckedError(PendingError):
@@ -72,7 +73,7 @@ def _ask(rows: Sequence[Row], marks: str) -> List[Any]:
     """Returns the replies of REF.GUARD. It sends one pipeline for each client."""
     found: Dict[int, Any] = {}
     for pool in {row.pool for row in rows}:
-        commands = {i: ("REF.GUARD", row.resource, row.generation, row.guard, marks)
+        commands = {i: ("REF.GUARD", row.resource, row.generation, row.guard, marks, row.token)
                     for i, row in enumerate(rows) if row.pool is pool}
         try:
             found.update(zip(commands, pool.persist_all(list(commands.values()))))

@@ -165,6 +165,7 @@ def load(update: Record, done: Completion, untyped: bool = False) -> Optional[Re
     else:
         whole = _load_record(update, payload, untyped)
     whole.generation = done.generation
+    whole._claim_token = done.token or 0
     return whole
 
 
