@@ -23,10 +23,13 @@ type destinationRecord struct {
 	resolvedUntil uint64
 	replayed      bool
 	replaced      []string // the [aggregate.Binding.Version] of each aggregator whose positions this one has taken over
+	// refused is the [bindingCheck.database] of the last attempt if that was refused, and accepted the one that an
+	// operator has resolved a mismatch for. Without one, as for a rebuild, the resolution is for any database.
+	refused, accepted string
 }
 
 func (v *view) destination(r resource) destinationRecord {
-	items := v.listPart(r, destinationPart, 7)
+	items := v.listPart(r, destinationPart, 9)
 	until, _ := strconv.ParseUint(items[4], 10, 64)
 	return destinationRecord{
 		destination:   aggregate.Destination(items[0]),
@@ -36,12 +39,15 @@ func (v *view) destination(r resource) destinationRecord {
 		resolvedUntil: until,
 		replayed:      items[5] == "true",
 		replaced:      aggregate.List(items[6]).Items(),
+		refused:       items[7],
+		accepted:      items[8],
 	}
 }
 
 func (t *txn) putDestination(r resource, d destinationRecord) {
 	list := string(aggregate.Join(string(d.destination), strconv.FormatBool(d.reached), strconv.FormatBool(d.exact), d.rival,
-		strconv.FormatUint(d.resolvedUntil, 10), strconv.FormatBool(d.replayed), string(aggregate.Join(d.replaced...))))
+		strconv.FormatUint(d.resolvedUntil, 10), strconv.FormatBool(d.replayed), string(aggregate.Join(d.replaced...)),
+		d.refused, d.accepted))
 	if old := t.plainString(r.part(destinationPart)); old == nil || old.Str() != list {
 		t.setString(r.part(destinationPart), list, 0)
 	}
@@ -136,7 +142,9 @@ func (t *txn) recordRefusal(r resource, f refusal) resp.Value {
 // because the guard may have some of them, and then keeps its old binding.
 func (t *txn) adopt(a *aggregator, replayed bool) {
 	d := t.destination(a.resource)
+	d.accepted = d.refused
 	if refused := t.refusal(a.resource).destination; refused != "" {
+		d.accepted = "" // that worker has not read a guard
 		d.destination, d.reached, d.exact = refused, refused == aggregate.Unguarded, false
 	}
 	d.resolvedUntil, d.replayed = a.generation, replayed

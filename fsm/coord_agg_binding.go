@@ -42,11 +42,17 @@ func aggGuardCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	}
 	q.record = t.destination(q.resource)
+	q.unaccepted = q.waived && !q.isAccepted()
 
 	// The binding may know more than a cluster that has gone back, or that has never stored the aggregator.
 	learns := q.claimed != nil && (q.stored == 0 || !t.confirmed(q.resource))
 
 	verdict := t.judgeBinding(&q)
+	if verdict.IsError() {
+		q.record.refused = q.database()
+	} else if q.claimed != nil {
+		q.record.refused = ""
+	}
 	t.putDestination(q.resource, q.record)
 	t.commitsOnError = true
 	if verdict.IsError() {
@@ -135,9 +141,26 @@ func (q *bindingCheck) parseBindings(args [][]byte) (errReply resp.Value) {
 	return errReply
 }
 
+// database tells the worker's database from others, as far as its guard can: by the cluster that has written it.
+func (q *bindingCheck) database() string {
+	switch {
+	case q.guard == 0:
+		return "no guard"
+	case q.own == nil:
+		return "no binding"
+	}
+	return "cluster " + q.own.Writer.ID
+}
+
+// isAccepted reports whether the last resolution was for the worker's database. An operator may delete the guard before
+// a replay, to rebuild the table.
+func (q *bindingCheck) isAccepted() bool {
+	return q.record.accepted == "" || q.record.accepted == q.database() || q.record.replayed && q.guard == 0
+}
+
 // resolved reports whether an operator has accepted the database for the claimed generation, whatever its binding says.
 func (q *bindingCheck) resolved() bool {
-	return q.claimed != nil && q.claimed.generation < q.record.resolvedUntil
+	return q.claimed != nil && q.claimed.generation < q.record.resolvedUntil && !q.unaccepted
 }
 
 // judgeBinding returns the verdict on the guard and its binding, and fills in the sources of the next binding.

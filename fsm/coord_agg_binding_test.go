@@ -193,6 +193,30 @@ func TestGuardRefusesAnotherClusterUntilItIsAdopted(t *testing.T) {
 	w.wantRefused("the cluster b,")
 }
 
+func TestResolutionIsOnlyForTheDatabaseThatWasRefused(t *testing.T) {
+	w := newBoundWorker(t)
+	stranger := w.inCluster(lineage.Cluster{ID: "b", Lineage: "b"})
+	stranger.db = newBoundDatabase()
+	stranger.wantStored()
+	restored := newBoundDatabase()
+	restored.guards, restored.bindings = maps.Clone(w.db.guards), maps.Clone(w.db.bindings)
+	w.must("AGG.ADD views FIELDS 1 n lost 1")
+	w.wantStored("lost=1")
+
+	w.must("AGG.ADD views FIELDS 1 n kept 1")
+	w.db = restored
+	w.wantRefused("the database is behind")
+	w.must("AGG.RESOLVE views ACCEPT")
+	w.db = newBoundDatabase()
+	w.wantRefused("it has no guard")
+	w.idle(2 * maxBackoff)
+	w.db = stranger.db
+	w.wantRefused("the cluster b,")
+	w.idle(2 * maxBackoff)
+	w.db = restored
+	w.wantStored("kept=1")
+}
+
 func TestDevelopmentClusterGoesOnFromTheLastOne(t *testing.T) {
 	dev := lineage.Cluster{ID: lineage.Dev, Lineage: lineage.Dev}
 	w := &boundWorker{newHarness(t), newBoundDatabase(), "views", "table:views", dev}

@@ -46,6 +46,8 @@ type guardCheck struct {
 	required  bool        // NONE in place of the guard 0: a missing guard is a mismatch
 	claimed   *completion // nil without a token
 	positions url.Values  // those in the guard
+	// unaccepted says that [guardRecord.waived] is for another database. Only AGG.GUARD can tell.
+	unaccepted bool
 }
 
 // parseGuardCheck parses AGG.CHECK aggregator guard|NONE [token [positions]].
@@ -102,7 +104,7 @@ func (q *guardCheck) verdict(v *view) resp.Value {
 	switch {
 	case q.claimed != nil && q.hasClaimed(v):
 		return resp.Str(verdictStored)
-	case q.waived, q.stored <= q.guard && q.guard < next && !recounted:
+	case q.waived && !q.unaccepted, q.stored <= q.guard && q.guard < next && !recounted:
 		return resp.Str(verdictStore)
 	case q.guard == 0 && !q.required:
 		return resp.Str(verdictMissing)

@@ -1,10 +1,15 @@
 package fsm
 
 import (
+	"fmt"
+	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmddef"
@@ -36,9 +41,9 @@ import (
 //
 //	REF.RESOLVE resource  ->  the generation of the accepted record, or nil
 //
-// It applies only to an oldest completion whose last attempt has failed with a MISMATCH. The marks that are written at
-// its next attempt take the table over for all resources. If that record is possibly stored, an error would roll them
-// back. So it gets "stored", and REF.DONE makes it a dead letter.
+// It applies only to an oldest completion whose last attempt has failed with a MISMATCH, and only to the table that this
+// error is about. The marks that are written at the next attempt there take the table over for all resources. If the
+// record is possibly stored, an error would roll them back. So it gets "stored", and REF.DONE makes it a dead letter.
 var guardCommands = cmddef.Group("reference",
 	write("ref.guard", -5, 1, refGuardCmd, "resource generation guard marks [token]",
 		"Compares a guard table with the cluster's state. Returns 'store' or 'stored', and the marks to write.").
@@ -53,7 +58,7 @@ var guardCommands = cmddef.Group("reference",
 // These fields of phonon_R.completions each start with the generation that they are about. Recoveries and backups
 // remove them, because the record may be stored after the state that they go back to.
 const (
-	// acceptedField holds the generation that REF.RESOLVE has accepted.
+	// acceptedField holds "GENERATION FINGERPRINT": the record and the table that REF.RESOLVE has accepted.
 	acceptedField = "accepted"
 	// checkedField holds "GENERATION DOUBTED": REF.GUARD has let this cluster commit the generation, and with it marks
 	// that give this [tableMarks.doubted]. While they still do, an equal guard is the cluster's own. The field is written
@@ -128,9 +133,9 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 	}
 	if q.queued {
 		doubted, checked := guardField(h, checkedField, q.record.prefix)
-		_, accepted := guardField(h, acceptedField, q.record.prefix)
+		table, accepted := guardField(h, acceptedField, q.record.prefix)
 		q.checked = checked && doubted == q.marks.doubted
-		q.accepted = accepted && !q.checked
+		q.accepted = accepted && !q.checked && table == q.fingerprint()
 	}
 	return q, errReply
 }
@@ -159,6 +164,28 @@ func (q *recordCheck) behind() bool { return q.marks.progress < q.seen.progress 
 // claim has ended may have read the table at any time. It cannot report the record as stored, so it can lose nothing.
 func (q *recordCheck) claimedAfter(token uint64) bool { return q.claim > token }
 
+// fingerprint tells the table from others while it is refused. A refusal writes nothing, so it cannot give it an id.
+func (q *recordCheck) fingerprint() uint64 {
+	marks := maps.Clone(q.marks.values)
+	for name := range marks {
+		if kind, _, _ := strings.Cut(name, "/"); kind == writeMark || kind == progressMark { // other writers go on
+			marks[name] = 0
+		}
+	}
+	if q.behind() { // only this tells older copies apart
+		marks[progressMark] = q.marks.progress
+	}
+	return xxhash.Sum64String(fmt.Sprint(marks)) >> 32
+}
+
+// fingerprintInError finds the fingerprint in an error of [recordCheck.mismatch].
+var fingerprintInError = regexp.MustCompile(`The table's fingerprint is ([0-9a-f]{8})\.`)
+
+// advice returns the end of a mismatch's error.
+func (q *recordCheck) advice() string {
+	return fmt.Sprintf(errtext.AcceptAdvice, q.fingerprint(), q.resource.shellWord())
+}
+
 // mismatch returns the error for a table that this cluster must not write.
 func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 	cluster := q.marks.cluster
@@ -166,23 +193,23 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 	case q.accepted:
 	case foreign && other.Lineage != cluster.Lineage:
 		if q.marks.displacedBy(other) {
-			return errtext.TableDisplaced(other.ID, cluster.ID, q.resource.shellWord())
+			return errtext.TableDisplaced(other.ID, cluster.ID, q.advice())
 		}
-		return errtext.TableForeign(other.ID, cluster.ID, q.resource.shellWord())
+		return errtext.TableForeign(other.ID, cluster.ID, q.advice())
 	case foreign:
-		return errtext.TableTaken(other.ID, cluster.ID, q.resource.shellWord())
+		return errtext.TableTaken(other.ID, cluster.ID, q.advice())
 	case q.highest() > q.lastToken:
-		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.resource.shellWord())
+		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.advice())
 	case q.behind() && q.claimedAfter(q.seen.since):
-		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.resource.shellWord())
+		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.advice())
 	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
 		isNew := q.marks.empty() || q.marks.bornAfter(g.time)
 		if known && isNew && q.claimedAfter(g.since) {
-			return errtext.TableEmpty(cluster.ID, q.resource.shellWord())
+			return errtext.TableEmpty(cluster.ID, q.advice())
 		}
 		if cluster.Restored != 0 && q.marks.empty() { // the backup does not say which types had a table
-			return errtext.TableEmptyAfterRestore(cluster.ID, q.resource.shellWord())
+			return errtext.TableEmptyAfterRestore(cluster.ID, q.advice())
 		}
 	}
 	return errReply
@@ -330,9 +357,11 @@ func refResolveCmd(t *txn, args [][]byte) resp.Value {
 		return errReply
 	}
 	c, _ := t.oldestCompletion(r)
-	if !isMismatch(c.job.err) {
+	found := fingerprintInError.FindStringSubmatch(c.job.err)
+	if !isMismatch(c.job.err) || found == nil {
 		return resp.Null
 	}
+	table, _ := strconv.ParseUint(found[1], 16, 64)
 	l := t.lockOfMode(r.completions(), completions)
 	if l.executor() == nil {
 		l = lock{mode: completions} // ends a backoff
@@ -340,7 +369,7 @@ func refResolveCmd(t *txn, args [][]byte) resp.Value {
 	c.job.attempts = 0 // an attempt that is under way may still fail, and must not cause a long backoff
 	h = edit(t, h)
 	h.Set(c.prefix+jobSuffix, c.job.encode())
-	h.Set(acceptedField, strconv.FormatUint(c.generation, 10))
+	h.Set(acceptedField, fmt.Sprint(c.generation, " ", table))
 	h.Delete([]byte(checkedField))
 	t.putCompletions(r, h, l, "hset")
 	return resp.Int64(int64(c.generation))

@@ -483,6 +483,30 @@ func TestTableThatHasLostWritesIsRefusedUntilItIsAccepted(t *testing.T) {
 	c.flush(accepted, "since", "5", tableBehind)
 }
 
+func TestAcceptanceIsOnlyForTheTableThatWasRefused(t *testing.T) {
+	d, c := newGuardTable(), newGuardedCluster(t, "one")
+	foreign, stranger := newGuardTable(), newGuardedCluster(t, "test")
+	stranger.flush(foreign, "a", "test", "store")
+	c.progress(d, "a")
+	older := d.clone()
+	c.progress(d, "a")
+	promoted := d.clone()
+	c.progress(d, "a")
+
+	c.flush(promoted, "b", "1", tableBehind)
+	c.do("REF.RESOLVE", "b")
+	for want, wrong := range map[string]*guardTable{tableEmpty: newGuardTable(), tableForeign: foreign, tableBehind: older} {
+		c.attempt(wrong, "b", want)
+		c.idle(2 * maxBackoff)
+	}
+	c.attempt(promoted, "b", "store")
+	promoted.want(t, "1")
+
+	c.flush(foreign, "c", "2", tableForeign)
+	stranger.progress(foreign, "a") // the table stays the same one
+	c.accept(foreign, "c", "store")
+}
+
 func TestEarlierClaimIsNotRefusedAndHidesNoLoss(t *testing.T) {
 	d, c := newGuardTable(), newGuardedCluster(t, "one")
 	c.progress(d, "a")

@@ -146,6 +146,7 @@ func TestOperatorResolvesEachMismatchAsAdvised(t *testing.T) {
 		"new database":      worker.newDatabase,
 		"other db number":   worker.otherDBNumber,
 		"sqlguard":          worker.foreignGuardTable,
+		"other table":       worker.otherTableDuringPrompt,
 		"possibly stored":   worker.possiblyStored,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -221,7 +222,7 @@ func (w worker) newDatabase() {
 	w.mustStore("views", "store", new(guardRows))
 	w.add("views", "1", "2")
 	fresh := new(guardRows)
-	w.follow(w.refused(w.store("views", "store", fresh)), "adopts the database", "count again from their start")
+	w.follow(w.refused(w.store("views", "store", fresh)), "adopts the next database", "count again from their start")
 	w.mustStore("views", "store", fresh)
 }
 
@@ -272,6 +273,32 @@ func (w worker) foreignGuardTable() {
 		w.follow(w.refused(w.storeRecord(resource, marks, false)), cost)
 		w.storeRecord(resource, marks, false)
 	}
+}
+
+// answer is a standard input that calls a function, and then confirms.
+type answer func()
+
+func (f answer) Read(p []byte) (int, error) {
+	f()
+	return copy(p, "yes\n"), nil
+}
+
+func (w worker) otherTableDuringPrompt() {
+	const shown, other = "write/old/old 1", "write/test/test 1"
+	w.merge("r")
+	w.refused(w.storeRecord("r", shown, false))
+	retry := func(marks string) string {
+		w.do("REF.RETRY", "r", fmt.Sprint(w.do("REF.INSPECT", "r").Elems[0].Field("generation").Int))
+		return w.refused(w.storeRecord("r", marks, false))
+	}
+	var out strings.Builder
+	a := &app{stdin: answer(func() { retry(other) }), stdout: &out, stderr: &out}
+	code := a.execute(w.Context(), strings.Fields("records resolve r --accept"))
+	if code != exitFailed || !strings.Contains(out.String(), "changed meanwhile") {
+		w.Errorf("exit code %d:\n%s", code, &out)
+	}
+	w.follow(retry(shown), "Resolved r")
+	w.storeRecord("r", shown, false)
 }
 
 func (w worker) possiblyStored() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,6 +45,18 @@ func (m mismatch) errors() []string {
 		list = append(list, m.aggregator.Refusal)
 	}
 	return slices.DeleteFunc(slices.Compact(list), func(text string) bool { return text == "" })
+}
+
+// progressInError matches the generations and times in an error, which change while the databases stay the same.
+var progressInError = regexp.MustCompile(`(generation|reached) \d+|\d{4}-\d\d-\d\dT[\d:]+Z`)
+
+// cause identifies what a resolution would accept.
+func (m mismatch) cause() string {
+	cause := progressInError.ReplaceAllString(m.failure, "")
+	if m.aggregator != nil {
+		cause += "\n" + m.aggregator.RefusedDestination
+	}
+	return cause
 }
 
 // sourceAdvice returns what to do instead of a resolution if only a source is refused, and otherwise "".
@@ -194,6 +207,15 @@ func (a *app) runResolve(ctx context.Context, m mismatch, way, cost string, conf
 
 // resolve applies a resolution, and says what happens afterwards.
 func (m mismatch) resolve(ctx context.Context, db admin.Admin, replay bool) (next string, err error) {
+	// The cluster accepts the database that it has refused last, which may have changed during the prompt.
+	now, _, err := readMismatch(ctx, db, m.name)
+	if err != nil {
+		return "", err
+	}
+	if now.cause() != m.cause() {
+		return "", errors.New("the mismatch has changed meanwhile, so nothing was changed: stop any worker that uses a " +
+			"wrong database or table, and run the command again")
+	}
 	if m.aggregator == nil {
 		if _, err = db.AcceptGuardTable(ctx, m.name); errors.Is(err, redis.Nil) {
 			err = fmt.Errorf("the record of %s no longer has a mismatch, so nothing was changed", cli.Escape(m.name))
@@ -201,13 +223,7 @@ func (m mismatch) resolve(ctx context.Context, db admin.Admin, replay bool) (nex
 		return "A worker stores the waiting record. Those of other resources follow at their next attempt.", err
 	}
 
-	// The cluster adopts the destination that it has refused last, which may have changed during the prompt.
-	switch now, err := db.Aggregator(ctx, m.name); {
-	case err != nil:
-		return "", err
-	case now.RefusedDestination != m.aggregator.RefusedDestination:
-		return "", errors.New("the refused destination has changed meanwhile, so nothing was changed: run the command again")
-	case replay:
+	if replay {
 		return "A storing worker reads the positions from the database. Running readers are then told to resume from " +
 			"there; run finished ones again.", db.ReplayAggregator(ctx, m.name)
 	}

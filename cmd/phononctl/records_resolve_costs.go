@@ -35,8 +35,8 @@ var guardCauses = []guardCause{
 		accept: "Events that both clusters have counted then count twice.",
 	}},
 	{"it has no guard", costs{
-		both: "Either way, the aggregator adopts the database in which a worker next stores, and the previous one is " +
-			"refused from then on. Stop any worker that uses a wrong database first.",
+		both: "Either way, the aggregator adopts the next database without a guard in which a worker stores, and the " +
+			"previous one is refused from then on. Stop any worker that uses a wrong database first.",
 		replay: "Sources count again from their start, so they must still have all events. That is twice unless the " +
 			"table is empty.",
 		accept: "What was stored in the previous database is not copied.",
@@ -66,9 +66,9 @@ var tableCauses = []guardCause{
 	{"phonond_generations has lost writes", costs{accept: "Storing goes on in the database as it is, for all " +
 		"resources. The records that it has lost stay lost, because the cluster has deleted them. If another copy of " +
 		"the database has them, connect the workers to that one instead."}},
-	{"phonond_generations is empty", costs{accept: "This admits the database in which a worker next stores the " +
-		"record, for all resources, so stop any worker that uses a wrong one first. Nothing is copied, and the " +
-		"previous database stays admitted."}},
+	{"phonond_generations is empty", costs{accept: "This admits the refused table for all resources. Empty " +
+		"tables look alike, so stop any worker that uses a wrong one first. Nothing is copied, and the previous " +
+		"database stays admitted."}},
 }
 
 // costsOf returns the costs of the cause that the error shows, or otherwise.

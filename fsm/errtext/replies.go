@@ -131,21 +131,21 @@ var (
 		"ERR node ${1} has been started again since")
 )
 
-// acceptAdvice takes a resource's name.
-const acceptAdvice = `The record waits in the cluster. Connect the worker to the right cluster and database; or, if this cluster is to write this table, run "phononctl records resolve %v --accept"`
+// AcceptAdvice takes a table's fingerprint and a resource's name. It is the last argument of the table's mismatches.
+const AcceptAdvice = `The table's fingerprint is %08x. The record waits in the cluster. Connect the worker to the right cluster and database; or, if this cluster is to write this table, run "phononctl records resolve %v --accept"`
 
 // The table of sqlguard. Only the prefix of these replies is ever hashed.
 var (
-	TableForeign   = format("MISMATCH the table phonond_generations belongs to the cluster %v, and this is the cluster %v. "+acceptAdvice, "MISMATCH")
-	TableDisplaced = format("MISMATCH the table phonond_generations was taken over by the cluster %v, and this is the cluster %v. "+acceptAdvice, "MISMATCH")
-	TableEmpty     = format("MISMATCH the table phonond_generations is empty or new, but the cluster %v has stored this type of record in an older one. "+acceptAdvice, "MISMATCH")
-	TableTaken     = format("MISMATCH the table phonond_generations was last written by the cluster %v, and this is the cluster %v, which has the same origin but was not restored after that write. "+acceptAdvice, "MISMATCH")
-	TableAhead     = format("MISMATCH the table phonond_generations is at generation %v, but the cluster %v has only reached %v: another cluster has written it, or a recovery has replaced these nodes. "+acceptAdvice, "MISMATCH")
-	TableBehind    = format("MISMATCH the table phonond_generations has lost writes: it is as of %v, but had a write at %v. The database was restored, has failed over to a replica that lagged, or is a copy. "+acceptAdvice, "MISMATCH")
+	TableForeign   = format("MISMATCH the table phonond_generations belongs to the cluster %v, and this is the cluster %v. %v", "MISMATCH")
+	TableDisplaced = format("MISMATCH the table phonond_generations was taken over by the cluster %v, and this is the cluster %v. %v", "MISMATCH")
+	TableEmpty     = format("MISMATCH the table phonond_generations is empty or new, but the cluster %v has stored this type of record in an older one. %v", "MISMATCH")
+	TableTaken     = format("MISMATCH the table phonond_generations was last written by the cluster %v, and this is the cluster %v, which has the same origin but was not restored after that write. %v", "MISMATCH")
+	TableAhead     = format("MISMATCH the table phonond_generations is at generation %v, but the cluster %v has only reached %v: another cluster has written it, or a recovery has replaced these nodes. %v", "MISMATCH")
+	TableBehind    = format("MISMATCH the table phonond_generations has lost writes: it is as of %v, but had a write at %v. The database was restored, has failed over to a replica that lagged, or is a copy. %v", "MISMATCH")
 	PossiblyStored = format(`UNCERTAIN possibly stored: the guard is at generation %v, as after a restore, a recovery or a takeover. If that is the record's own, another cluster may have stored only a part of it. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
 	Marks          = reply("ERR the table phonond_generations has an invalid row with db = -1; delete that row", "ERR")
 
-	TableEmptyAfterRestore = format("MISMATCH the table phonond_generations is empty, but the cluster %v was restored from a backup, so its records may belong in an older one. "+acceptAdvice, "MISMATCH")
+	TableEmptyAfterRestore = format("MISMATCH the table phonond_generations is empty, but the cluster %v was restored from a backup, so its records may belong in an older one. %v", "MISMATCH")
 )
 
 // resolveAdvice takes an aggregator's name.

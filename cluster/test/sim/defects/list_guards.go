@@ -41,7 +41,7 @@ var Guards = []Defect{
 	{
 		Name: "recorded-guard", What: "a function of the application stores in a database that lacks its guard",
 		File: "fsm/coord_agg_guard.go", Sign: "test database",
-		Edits: []Edit{{"case q.waived,", "case q.waived, q.guard == 0 && v.destination(q.resource).destination == \"store\","}},
+		Edits: []Edit{{"!q.unaccepted,", "!q.unaccepted, q.guard == 0 && v.destination(q.resource).destination == \"store\","}},
 	},
 	{
 		Name: "source-head", What: "readers get no samples of a source's first events",
