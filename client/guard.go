@@ -14,7 +14,7 @@ import (
 // GuardRow is a record's row in a guard table: see [Client.CheckGuard].
 type GuardRow struct {
 	Completion
-	// Guard is the generation that the row had when it was locked. One below the record's may be given as 0.
+	// Guard is the generation that the row had when it was locked.
 	Guard uint64
 }
 

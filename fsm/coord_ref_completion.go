@@ -16,7 +16,7 @@ import (
 
 // The hash phonon_R.completions holds the final payloads of resource R that wait to be stored, each in the
 // fields GENERATION.times_modified, .last, .payload and .type. It may also have the two fields below, those of a [job],
-// [coalescingField] and the [guardFields].
+// [coalescingField], the [guardFields], and those of a retry: see [formerSuffix].
 const (
 	// typeField holds the TYPE that REF.MERGE gave to the unfinished payload, which is still under the
 	// resource's key. A hash with only this field has no lock record, and REF.PENDING omits it.
@@ -96,6 +96,7 @@ func (t *txn) deleteGeneration(h object.Hash, prefix string) {
 			h.Delete([]byte(field))
 		}
 	}
+	t.forgetAttempts(h, prefix)
 	t.setQueued(h, prefix, false)
 }
 

@@ -26,7 +26,7 @@ import (
 //
 //	REF.GUARD resource generation guard marks [token]  ->  [store|stored, [name value ...]], or an error
 //
-// guard is the row's generation. One below the record's may be given as 0. marks are the table's rows with db = -1, as
+// guard is the row's generation. marks are the table's rows with db = -1, as
 // "name value name value ...", in any order: see [tableMarks]. token is that of the worker's claim, which is otherwise
 // taken to be the current one. The worker then does this:
 //
@@ -91,9 +91,11 @@ type recordCheck struct {
 	lastToken         uint64
 	claim             uint64 // the token of the worker's claim, or 0 if that has ended
 	record            recordRow
-	queued            bool // the record is a completion or a dead letter, and so has not been reported as stored
-	checked           bool // see [checkedField]
-	accepted          bool // and the table does not show that yet
+	queued            bool   // the record is a completion or a dead letter, and so has not been reported as stored
+	checked           bool   // see [checkedField]
+	accepted          bool   // and the table does not show that yet
+	repeated          bool   // the record has been stored under a former generation
+	committed         string // see [committedLetter]; "" if that is noted already
 }
 
 func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Value) {
@@ -131,9 +133,15 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 	if x := q.record.holder; q.record.state == stateExecuting && (token == 0 || token == x.Token) {
 		q.claim = x.Token
 	}
+	letter := committedLetter(h, q.guard)
+	if letter != "" && !h.Has([]byte(letter+committedSuffix)) {
+		q.committed = letter
+	}
 	if q.queued {
 		doubted, checked := guardField(h, checkedField, q.record.prefix)
 		table, accepted := guardField(h, acceptedField, q.record.prefix)
+		noted := h.Has([]byte(q.record.prefix + committedSuffix))
+		q.repeated = q.guard < q.generation && (noted || letter == q.record.prefix)
 		q.checked = checked && doubted == q.marks.doubted
 		q.accepted = accepted && !q.checked && table == q.fingerprint()
 	}
@@ -226,6 +234,8 @@ func (q *recordCheck) overridesGuard() bool {
 // uncertain reports whether the guard leaves open if the database has all of the record.
 func (q *recordCheck) uncertain() bool {
 	switch {
+	case q.repeated:
+		return true
 	case q.record.state == "", q.guard < q.generation, q.overridesGuard():
 		return false
 	// Completions are stored in order. So a later one can be in the guard only if this one has left the queue, or if the
@@ -251,11 +261,14 @@ func (q *recordCheck) rule(v *view) ruling {
 		return ruling{reply: errReply}
 	}
 	uncertain := q.uncertain()
+	if q.repeated && !q.accepted {
+		return ruling{reply: errtext.PossiblyRepeated}
+	}
 	if uncertain && !q.accepted {
 		return ruling{reply: errtext.PossiblyStored(q.guard)}
 	}
 	verdict := verdictStored
-	if q.guard < q.generation || q.overridesGuard() {
+	if q.guard < q.generation && !q.repeated || q.overridesGuard() {
 		verdict = verdictStore
 	}
 
@@ -310,7 +323,7 @@ func refGuardNoOp(v *view, args [][]byte) (resp.Value, bool) {
 		return errReply, true
 	}
 	r := q.rule(v)
-	return r.reply, r.lastToken <= q.lastToken && r.field == "" && !r.progressed
+	return r.reply, r.reply.IsError() || r.lastToken <= q.lastToken && r.field == "" && !r.progressed && q.committed == ""
 }
 
 // refGuardCmd implements REF.GUARD for the calls that change the state: about one a second for each table.
@@ -321,6 +334,9 @@ func refGuardCmd(t *txn, args [][]byte) resp.Value {
 	if r.progressed {
 		seen := seenTable{id: q.marks.id(), progress: q.marks.progress, since: r.lastToken}
 		t.seenTables = t.machine().seenTables.with(seen)
+	}
+	if q.committed != "" {
+		t.editCompletions(q.resource, "hset", func(h object.Hash) { h.Set(q.committed+committedSuffix, "1") })
 	}
 	if r.field != "" {
 		t.editCompletions(q.resource, "hset", func(h object.Hash) {

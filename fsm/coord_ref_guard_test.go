@@ -203,6 +203,46 @@ func TestRecordBelowItsGuardIsSkippedOnlyIfItHasLeftTheCluster(t *testing.T) {
 	d.want(t, "1 2 1")
 }
 
+func TestRetriedDeadLetterIsNotStoredTwice(t *testing.T) {
+	for _, steps := range []string{
+		"retry", "later retry", "later later retry", "queue retry store", "retry fail retry", "retry fail later retry",
+		"later retry fail retry",
+	} {
+		for _, committed := range []bool{false, true} {
+			d, c := newGuardTable(), newGuardedCluster(t, "one")
+			c.flush(d, "a", "first", "store")
+			c.track("a", "letter", "NOCLAIM")
+			letter := c.oldest("a")
+			if committed {
+				c.transact(d, "a", letter, "letter")
+			}
+			c.failOldest("a", "MAXATTEMPTS", "1")
+			for step := range strings.FieldsSeq(steps) {
+				switch step {
+				case "retry":
+					letter = c.do("REF.RETRY", "a", fmt.Sprint(letter)).Int
+				case "fail": // before it reaches the guard
+					c.failOldest("a", "MAXATTEMPTS", "1")
+				case "later":
+					c.flush(d, "a", "later", "store")
+				case "queue":
+					c.track("a", "later", "NOCLAIM")
+				case "store":
+					c.attempt(d, "a", "store")
+				}
+			}
+			if committed {
+				c.attempt(d, "a", "UNCERTAIN possibly stored")
+				d.stored = slices.DeleteFunc(d.stored, func(payload string) bool { return payload == "letter" })
+				c.do("REF.RETRY", "a", fmt.Sprint(letter)) // the operator knows better
+			}
+			c.attempt(d, "a", "store")
+			d.want(t, "first "+strings.Repeat("later ", strings.Count(steps, "later")+strings.Count(steps, "queue"))+"letter")
+			wantReply(t, c.do("EXISTS", string(resource("a").completions())), resp.Int(0))
+		}
+	}
+}
+
 func TestGuardMarksAreSeldomWritten(t *testing.T) {
 	d, c := newGuardTable(), newGuardedCluster(t, "one")
 	c.flush(d, "a", "1", "store")

@@ -310,8 +310,9 @@ func (t *txn) requeue(r resource, letter completion) (generation uint64) {
 	h, _ := get[object.Hash](&t.view, key)
 	l := t.lockOfMode(key, completions)
 	h = edit(t, h)
-	t.removeDeadLetter(h, letter.prefix)
 	letter.generation = t.newToken()
+	t.carryAttempts(h, letter, letter.generation)
+	t.removeDeadLetter(h, letter.prefix)
 	letter.job = job{merged: letter.job.merged, ended: t.wallNow()}
 	letter.tracked = true
 	t.addCompletion(h, letter)

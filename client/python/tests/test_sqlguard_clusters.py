@@ -139,6 +139,21 @@ class ClustersTest(Case):
         self.assertEqual((letter["state"], letter["error"][:16]), (b"dead", b"possibly stored:"))
         self.assertEqual(self.stored(), ["ann", "bob"])
 
+    def test_retry_of_a_dead_letter_that_has_committed_stores_nothing(self):
+        process, store = self.worker(), sqlguard.store
+
+        def store_and_fail(*args):
+            store(*args)
+            raise phonond.PermanentError("after the commit")
+
+        with mock.patch.object(sqlguard, "store", store_and_fail):
+            self.assertRaises(phonond.DeadLetterError, self.flush, process, "ann")
+        self.flush(process, "ann")
+        [letter] = self.records()
+        self.client.execute("REF.RETRY", letter["resource"], letter["generation"])
+        until(lambda: self.records()[0]["state"] == b"dead")
+        self.assertEqual((self.records()[0]["error"][:16], self.stored()), (b"possibly stored:", ["ann", "ann"]))
+
     def later_generation(self, process):
         """Returns a generation above the open one of "ann", from the same group."""
         resource = f"phonon_Update.{self.name}.ann"
