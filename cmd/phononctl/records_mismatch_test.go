@@ -275,10 +275,10 @@ func (w worker) foreignGuardTable() {
 	}
 }
 
-// answer is a standard input that calls a function, and then confirms.
-type answer func()
+// slowOperator is a standard input that calls a function, and then confirms.
+type slowOperator func()
 
-func (f answer) Read(p []byte) (int, error) {
+func (f slowOperator) Read(p []byte) (int, error) {
 	f()
 	return copy(p, "yes\n"), nil
 }
@@ -292,7 +292,7 @@ func (w worker) otherTableDuringPrompt() {
 		return w.refused(w.storeRecord("r", marks, false))
 	}
 	var out strings.Builder
-	a := &app{stdin: answer(func() { retry(other) }), stdout: &out, stderr: &out}
+	a := &app{stdin: slowOperator(func() { retry(other) }), stdout: &out, stderr: &out}
 	code := a.execute(w.Context(), strings.Fields("records resolve r --accept"))
 	if code != exitFailed || !strings.Contains(out.String(), "changed meanwhile") {
 		w.Errorf("exit code %d:\n%s", code, &out)

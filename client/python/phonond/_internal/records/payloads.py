@@ -29,6 +29,7 @@ class Record(Hooks, Protocol):
 
     resource_id: str
     generation: int
+    _claim_token: int
     _last_written: Optional[Tuple[bytes, "Record"]]
 
     @property
