@@ -36,6 +36,7 @@ import (
 //   - MISMATCH: it rolls back, and passes the error to REF.FAIL with no limit on attempts. The record waits.
 //   - UNCERTAIN: it rolls back, and passes the rest of the error, which starts with "possibly stored", to REF.FAIL with
 //     MAXATTEMPTS 1. The record becomes a dead letter.
+//   - NOCLAIM: it rolls back. Its claim has ended, and the next one judges the table.
 //
 // An operator ends a mismatch:
 //
@@ -90,6 +91,7 @@ type recordCheck struct {
 	seen              seenTable
 	lastToken         uint64
 	claim             uint64 // the token of the worker's claim, or 0 if that has ended
+	ended             bool   // the worker has named a claim that has ended
 	record            recordRow
 	queued            bool   // the record is a completion or a dead letter, and so has not been reported as stored
 	checked           bool   // see [checkedField]
@@ -133,6 +135,7 @@ func parseRecordCheck(v *view, args [][]byte) (q recordCheck, errReply resp.Valu
 	if x := q.record.holder; q.record.state == stateExecuting && (token == 0 || token == x.Token) {
 		q.claim = x.Token
 	}
+	q.ended = token != 0 && q.claim == 0
 	letter := committedLetter(h, q.guard)
 	if letter != "" && !h.Has([]byte(letter+committedSuffix)) {
 		q.committed = letter
@@ -168,8 +171,7 @@ func (q *recordCheck) highest() uint64 { return max(q.guard, q.marks.token) }
 // behind reports whether the table lacks a mark that it has had. The worker may have read it before that.
 func (q *recordCheck) behind() bool { return q.marks.progress < q.seen.progress }
 
-// claimedAfter reports whether the worker has begun its transaction after the group had reached a token. One whose
-// claim has ended may have read the table at any time. It cannot report the record as stored, so it can lose nothing.
+// claimedAfter reports whether the worker has begun its transaction after the group had reached a token.
 func (q *recordCheck) claimedAfter(token uint64) bool { return q.claim > token }
 
 // fingerprint tells the table from others while it is refused. A refusal writes nothing, so it cannot give it an id.
@@ -208,11 +210,18 @@ func (q *recordCheck) mismatch(v *view) (errReply resp.Value) {
 		return errtext.TableTaken(other.ID, cluster.ID, q.advice())
 	case q.highest() > q.lastToken:
 		return errtext.TableAhead(q.highest(), cluster.ID, q.lastToken, q.advice())
+	// A worker whose claim has ended may have read the table at any time, so that is no cause for alarm. But it must not
+	// write there: it may claim the record again, and report it as stored without another attempt.
+	case q.ended && (q.behind() || q.marks.empty()):
+		return errtext.ClaimEnded
 	case q.behind() && q.claimedAfter(q.seen.since):
 		return errtext.TableBehind(utc(q.marks.progress), utc(q.seen.progress), q.advice())
 	case q.queued:
 		g, known := v.machine().guardedTypes.find(v.db, q.record.recordType)
 		isNew := q.marks.empty() || q.marks.bornAfter(g.time)
+		if known && isNew && q.ended {
+			return errtext.ClaimEnded
+		}
 		if known && isNew && q.claimedAfter(g.since) {
 			return errtext.TableEmpty(cluster.ID, q.advice())
 		}

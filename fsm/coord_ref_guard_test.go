@@ -559,7 +559,7 @@ func TestEarlierClaimIsNotRefusedAndHidesNoLoss(t *testing.T) {
 	c.flush(old, "a", "3", tableBehind)
 }
 
-func TestWorkerWhoseClaimHasEndedRaisesNoAlarm(t *testing.T) {
+func TestWorkerWhoseClaimHasEndedRaisesNoAlarmAndWritesNoDoubtfulTable(t *testing.T) {
 	d, c := newGuardTable(), newGuardedCluster(t, "one")
 	c.progress(d, "a")
 	c.track("slow", "1", "NOCLAIM")
@@ -567,14 +567,23 @@ func TestWorkerWhoseClaimHasEndedRaisesNoAlarm(t *testing.T) {
 	generation, token := claim.Elems[1].Int, fmt.Sprint(claim.Elems[2].Int)
 	c.do("REF.YIELD", "slow", token)
 	c.progress(d, "a")
+	c.idle(2 * clockMargin)
+	newer := newGuardTable()
+	c.flushType(newer, "feature", "store")
 	for range 2 { // without a successor, and with one
-		wantOutcome(t, c.transact(old.clone(), "slow", generation, "1", token), "store")
-		wantOutcome(t, c.transact(newGuardTable(), "slow", generation, "1", token), "store")
-		c.claim("slow")
+		for _, doubtful := range []*guardTable{old, newGuardTable(), newer} {
+			wantReply(t, c.transact(doubtful, "slow", generation, "1", token), errtext.ClaimEnded)
+		}
+		wantOutcome(t, c.transact(d.clone(), "slow", generation, "1", token), "store")
+		if next := c.claim("slow"); next.Elems[0].Str == "claimed" {
+			claim = next
+		}
 	}
 	if v := c.transact(old, "slow", generation, "1", "0"); !strings.HasPrefix(v.Str, tableBehind) {
 		t.Errorf("a worker that names no claim got %v", v)
 	}
+	c.do("REF.DONE", "slow", fmt.Sprint(claim.Elems[2].Int))
+	wantReply(t, c.transact(newGuardTable(), "slow", generation, "1", token), errtext.ClaimEnded)
 }
 
 func TestMarkFromAFastClockHidesNoLoss(t *testing.T) {

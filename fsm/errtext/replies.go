@@ -145,6 +145,7 @@ var (
 	PossiblyStored = format(`UNCERTAIN possibly stored: the guard is at generation %v, as after a restore, a recovery or a takeover. If that is the record's own, another cluster may have stored only a part of it. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
 	Marks          = reply("ERR the table phonond_generations has an invalid row with db = -1; delete that row", "ERR")
 
+	ClaimEnded             = reply("NOCLAIM the claim of this record has ended, and the table phonond_generations may be a wrong one; claim the record again", "NOCLAIM")
 	PossiblyRepeated       = reply(`UNCERTAIN possibly stored: an attempt seems to have committed before the record became a dead letter. If the database lacks this record, store it with "phononctl records retry"; otherwise use "phononctl records drop"`, "UNCERTAIN")
 	TableEmptyAfterRestore = format("MISMATCH the table phonond_generations is empty, but the cluster %v was restored from a backup, so its records may belong in an older one. %v", "MISMATCH")
 )

@@ -3,7 +3,7 @@
 import asyncio
 import sqlite3
 import tempfile
-from contextlib import closing
+from contextlib import closing, suppress
 from unittest import mock
 
 import aiosqlite
@@ -108,6 +108,21 @@ class ClustersTest(Case):
         until(lambda: not self.records())
         self.flush(process, "bob", "other2")
         self.assertEqual((self.stored(), self.stored("other")), (["ann", "bob"], ["other", "other2"]))
+
+    def test_empty_table_gets_no_record_whose_claim_has_ended(self):
+        process, store, ended = self.worker(), sqlguard.store, []
+        self.flush(process, "ann")
+
+        def store_late(db, records, write):
+            if records and not ended:
+                ended.append(self.client.execute("REF.YIELD", records[0].resource_id, records[0]._claim_token))
+            store(db, records, write)
+
+        with mock.patch.object(sqlguard, "store", store_late), suppress(phonond.PendingError, phonond.MismatchError):
+            self.flush(process, "other")
+        until(lambda: all(row["error"] for row in self.records()))
+        self.assertEqual((ended, [row["error"][:9] for row in self.records()], self.stored("other")),
+                         ([1], [b"MISMATCH "], []))
 
     def test_record_waits_while_sqlite_cannot_commit_atomically(self):
         def connect(*args, connect=sqlite3.connect, **options):
