@@ -72,8 +72,9 @@ func (a *app) changeRecords(verb string, change recordChange) *cobra.Command {
 // retryCaveat is the risk of retrying a dead letter. It gets a new generation, so a database that skips the generations
 // that it has already stored cannot recognize it as a duplicate.
 const retryCaveat = "A retried dead letter is stored after newer records, " +
-	"and twice if one of its failed attempts has committed, as after a timeout or a crash. Check your database first, " +
-	"unless sqlguard stores it, and the cluster was not recovered or restored since it failed."
+	"and twice if one of its failed attempts has committed, as after a timeout or a crash. Check your database first. " +
+	"sqlguard notices such a commit, unless the record is already \"possibly stored\", or a recovery, a restore or a " +
+	"worker of 0.7.0 has come between."
 
 var recordsRetryHelp = topic{
 	summary: "Retry a record, or all dead letters",
