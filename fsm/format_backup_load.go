@@ -156,6 +156,38 @@ func (b Block) Only(want func(BackupItem) bool) (Block, int, error) {
 	return BlockOf(items), len(items), nil
 }
 
+// WithDeadlines returns a block in which each SET NX string that was due to expire before the given time has that
+// deadline in place of its remaining TTL, so that a restore does not revive it. taken is the time of the block's
+// content. Both are in Unix ms.
+func (b Block) WithDeadlines(taken, before int64) (Block, error) {
+	items, err := b.Items()
+	if err != nil {
+		return nil, err
+	}
+	changed := false
+	for n, i := range items {
+		_, used := binary.Uvarint(i.Raw)
+		item := i.Raw[used:]
+		if item[0]&(ttlBit|lockBit|moreBit) != ttlBit {
+			continue
+		}
+		_, used = binary.Uvarint(item[2:])
+		keyEnd := 2 + used + len(i.Key)
+		ttl, used := binary.Varint(item[keyEnd:])
+		if used <= 0 || ttl >= before-taken {
+			continue
+		}
+		item = slices.Concat(item[:keyEnd], binary.AppendVarint(nil, taken+ttl), item[keyEnd+used:])
+		item[0] &^= ttlBit
+		items[n].Raw = append(binary.AppendUvarint(nil, uint64(len(item))), item...)
+		changed = true
+	}
+	if !changed {
+		return b, nil
+	}
+	return BlockOf(items), nil
+}
+
 // BlockOf returns a block that contains the items.
 func BlockOf(items []BackupItem) Block {
 	b := appendItems(Block{BackupVersion}, items)

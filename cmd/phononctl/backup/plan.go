@@ -231,7 +231,20 @@ func (p *plan) sortedPlaces() []Place {
 	return list
 }
 
-// eachBlock calls f for each block of a backup, and returns the function dump, or nil if there is none.
+// lockMargin is how long after its deadline a SET NX string is still restored, with the TTL that it had left. It may be a
+// lock, which must not expire early, so the margin is far above any likely error of the wall clocks.
+const lockMargin = time.Hour
+
+// toRestore returns a block of the group as it is to be restored now: see [lockMargin].
+func (g Group) toRestore(b fsm.Block) (fsm.Block, error) {
+	if g.TimeMs <= 0 {
+		return b, nil
+	}
+	return b.WithDeadlines(g.TimeMs, time.Now().Add(-lockMargin).UnixMilli())
+}
+
+// eachBlock calls f for each block of a backup, as it is to be restored. It returns the function dump, or nil if there
+// is none.
 func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
@@ -240,13 +253,23 @@ func eachBlock(file io.ReadSeeker, f func(fsm.Block) error) (functions []byte, e
 	if err != nil {
 		return nil, err
 	}
+	var group Group
 	err = in.each(parts{
-		group: func(Group) error { return nil },
+		group: func(g Group) error {
+			group = g
+			return nil
+		},
 		functions: func(dump []byte) error {
 			functions = dump
 			return nil
 		},
-		block: f,
+		block: func(b fsm.Block) error {
+			b, err := group.toRestore(b)
+			if err != nil {
+				return err
+			}
+			return f(b)
+		},
 	})
 	return functions, err
 }

@@ -21,7 +21,7 @@ func (j *Job) Verify(ctx context.Context, in io.Reader) (Summary, error) {
 	return j.verify(ctx, in, func(context.Context, fsm.Block) error { return nil })
 }
 
-// verify is like Verify, but also passes each valid block to visit.
+// verify is like Verify, but also passes each valid block to visit, as it is to be restored.
 func (j *Job) verify(
 	ctx context.Context, in io.Reader, visit func(context.Context, fsm.Block) error,
 ) (s Summary, err error) {
@@ -57,6 +57,10 @@ func (j *Job) verify(
 				s.nightlyLock = s.nightlyLock || len(items) == 1 && string(items[0].Key) == NightlyLock
 			}
 			j.progress.Store(&Progress{Phase: "checking", Done: s.Keys()}) // the total is not known yet
+			b, err := s.Groups[len(s.Groups)-1].toRestore(b)
+			if err != nil {
+				return err
+			}
 			return cmp.Or(ctx.Err(), visit(ctx, b))
 		},
 	})

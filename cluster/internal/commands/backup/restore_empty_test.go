@@ -32,6 +32,45 @@ func withTwoClusters(t *testing.T, test func(t *testing.T, from, to *clustertest
 	})
 }
 
+// A SET NX string may be a lock, so it keeps its remaining TTL, unless it expired too long ago for a wrong clock to
+// explain that.
+func TestRestoreDoesNotReviveLongExpiredSetNXString(t *testing.T) {
+	t.Parallel()
+	virtualtime.Test(t, func(t *testing.T) {
+		solo := clustertest.Region{Name: "solo", Nodes: 1}
+		from := clustertest.New(t, solo)
+		from.StartAll()
+		old := from.Client("solo-1")
+		old.MustDo("SET", "code", "123456", "NX", "EX", "60")
+		old.MustDo("SET", "large", strings.Repeat("x", 2<<20), "NX", "EX", "60")
+		old.MustDo("SET", "recent", "me", "NX", "EX", "600")
+		old.MustDo("LOCK.ACQUIRE", "native", "me", "60000")
+		file, _ := backuptest.Take(from, "solo-1")
+		old.Close()
+		from.Close()
+		time.Sleep(time.Hour + 2*time.Minute)
+
+		to := clustertest.New(t, solo)
+		to.StartAll()
+		defer to.Close()
+		fresh := to.Client("solo-1")
+		defer fresh.Close()
+		j, done := backuptest.Job(to, "solo-1")
+		defer done()
+		if _, _, err := j.Restore(t.Context(), bytes.NewReader(file)); err != nil {
+			t.Fatal(err)
+		}
+		for key, want := range map[string]int64{"code": 0, "large": 0, "recent": 1, "native": 1} {
+			if got := fresh.Do("EXISTS", key).Int; got != want {
+				t.Errorf("EXISTS %s = %d, want %d", key, got, want)
+			}
+		}
+		if ttl := fresh.Do("TTL", "recent").Int; ttl < 590 {
+			t.Errorf("TTL recent = %d, want the 600 s that it had left", ttl)
+		}
+	})
+}
+
 // TestRestoreIntoDifferentTopology checks that a restore keeps all keys and held locks, and that later fencing
 // tokens are higher.
 func TestRestoreIntoDifferentTopology(t *testing.T) {
