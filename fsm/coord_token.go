@@ -9,6 +9,7 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
+	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -153,7 +154,15 @@ func (m *machine) tokenAfter(r Recovery) uint64 {
 	return max(now, TokensSince(last, time.Duration(r.Wall-m.wall)*time.Millisecond))
 }
 
+// RecoveryPoint is the state from which a group was recovered. Whatever its lost replicas wrote after it is lost.
+type RecoveryPoint struct{ Epoch, StateVersion uint64 }
+
+func (m *machine) RecoveredFrom() RecoveryPoint { return m.recoveredFrom }
+
 func (m *machine) BeginEpoch(r Recovery) {
+	if m.level >= feature.RecoveryPoints {
+		m.recoveredFrom = RecoveryPoint{Epoch: m.epoch, StateVersion: m.version}
+	}
 	if r.Lossless {
 		m.raiseEpoch(r) // the higher tokens still fence a holder on the other side, should an operator recover that too
 		return

@@ -135,6 +135,8 @@
 //	                          sqlguard has stored, and the last token and the wall time at the first time
 //	seen tables    [token uv, doubted uv, progress v, since uv]   least recently written first, at most 256; the id
 //	                          of a table of sqlguard, its highest progress mark, and the last token when that was seen
+//	-- from version 9
+//	recovered from epoch uv, version uv   of the state from which the group was last recovered
 //	-- all versions
 //	checksum       u64        xxHash64 of all preceding bytes; nothing may follow
 //

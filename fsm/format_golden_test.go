@@ -62,6 +62,7 @@ func TestSnapshotsMatchGoldenFiles(t *testing.T) {
 		"snapshot-v6.hex":              machineWithAttempts(t),
 		"snapshot-v7.hex":              machineWithSessionOwners(t),
 		"snapshot-v8.hex":              machineWithGuardedType(t),
+		"snapshot-v9.hex":              recoveredMachine(t),
 		"snapshot-level7-records.hex":  machineWithAggregator(t),
 		"snapshot-level8-records.hex":  machineWithGuardedAggregator(t),
 		"snapshot-level9-records.hex":  machineWithDeferredRow(t),
@@ -105,4 +106,11 @@ func undump(t testing.TB, path string) []byte {
 		t.Fatal(err)
 	}
 	return b
+}
+
+// recoveredMachine returns a machine that remembers the point of its recovery.
+func recoveredMachine(t *testing.T) *machine {
+	m := machineWithGuardedType(t)
+	m.BeginEpoch(Recovery{Wall: m.wall + 1000, Lossless: true})
+	return m
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // SnapshotVersion is the latest snapshot format: see the package comment.
-const SnapshotVersion = 8
+const SnapshotVersion = 9
 
 const snapshotMagic = "PHSN"
 
@@ -120,6 +120,11 @@ func (s *snapshot) encodeTail(e *codec.Encoder, version byte) {
 	}
 	encodeGuardedTypes(e, s.m.guardedTypes)
 	encodeSeenTables(e, s.m.seenTables)
+	if legacyOmits(version, snapshotRecovered) {
+		return
+	}
+	e.Uvarint(s.m.recoveredFrom.Epoch)
+	e.Uvarint(s.m.recoveredFrom.StateVersion)
 }
 
 func (s *snapshot) Sum() uint64 {
@@ -236,6 +241,10 @@ func decodeTail(d *codec.Decoder, m *machine, version byte) {
 	}
 	m.guardedTypes = decodeGuardedTypes(d)
 	m.seenTables = decodeSeenTables(d)
+	if legacyOmits(version, snapshotRecovered) {
+		return
+	}
+	m.recoveredFrom = RecoveryPoint{Epoch: d.Uvarint(), StateVersion: d.Uvarint()}
 }
 
 func encodeHeader(e *codec.Encoder, m *machine, version byte) {

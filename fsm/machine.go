@@ -95,6 +95,7 @@ type machine struct {
 	watches         watches            // the keys that clients have watched recently
 	guardedTypes    guardedTypes       // the types of records that sqlguard has stored
 	seenTables      seenTables         // how far the tables of sqlguard have got
+	recoveredFrom   RecoveryPoint      // see [Position.RecoveredFrom]
 	journal         *journal
 	audits          []audit        // records of LOCK.FORCE, oldest first
 	migration       *migration     // state of the latest key migration; nil before the first

@@ -167,6 +167,7 @@ func (m *machine) clone() *machine {
 		audits:          m.audits,
 		guardedTypes:    m.guardedTypes,
 		seenTables:      m.seenTables,
+		recoveredFrom:   m.recoveredFrom,
 		epoch:           m.epoch,
 		counter:         m.counter,
 		version:         m.version,

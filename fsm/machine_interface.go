@@ -86,6 +86,9 @@ type Position interface {
 	StateVersion() uint64
 	// Resumptions returns the latest ones among the entries that this replica has applied. Snapshots do not have them.
 	Resumptions() []Resumption
+	// RecoveredFrom returns the point of the group's last recovery. It is zero if there was none, or if that ran below
+	// feature level 10.
+	RecoveredFrom() RecoveryPoint
 	// LastToken returns the highest fencing token so far.
 	LastToken() uint64
 	// Clock returns the cluster clock in ms.

@@ -186,7 +186,9 @@ func describeRemains(left admin.Remains) (texts []string) {
 	if left.Group != "system" {
 		texts = append(texts, locks)
 		if !left.Lossless {
-			texts = append(texts, "A mirror's Redis may hold the only copy of those writes, and will lose them: dump it first.")
+			texts = append(texts, "Older keys may be lost too, if a migration has moved them into this group since then.",
+				"A mirror's Redis may hold the only copy of those writes. That mirror then stops until you run "+
+					`"phononctl mirror resync REGION". During an upgrade from 0.7.0 it does not, so dump its Redis first.`)
 		}
 	}
 	if left.Shortage != "" {

@@ -45,7 +45,7 @@ func TestRecoverCommandPreviewsDataLossAndAsksForConfirmation(t *testing.T) {
 			args: "b --dry-run",
 			code: exitOK,
 			wantText: []string{
-				"Clients lose the locks", "mirror's Redis may hold the only copy",
+				"Clients lose the locks", "mirror's Redis may hold the only copy", "Older keys may be lost too",
 				"Recover the group system first: phononctl recover system",
 			},
 		},

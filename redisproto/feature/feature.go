@@ -23,6 +23,7 @@
 //   - Level 10, for LOCK.TOP: "foremost.among"
 //   - Level 10, for regions: groups of two voters in each of two regions; "lossless" and "earlier_loss" in a
 //     recovered group's metadata
+//   - Level 10, for mirrors: the point of the last recovery, in snapshot version 9
 package feature
 
 // The levels. Their numbers are stored in logs, snapshots and backups.
@@ -53,6 +54,9 @@ const OwnLocks = Allowances
 
 // Proofs lets a recovery prove that it loses nothing, which needs every leader to announce its membership changes.
 const Proofs = Allowances
+
+// RecoveryPoints makes a group remember the state from which it was recovered.
+const RecoveryPoints = Allowances
 
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{

@@ -49,7 +49,7 @@
 //   - cluster: the cluster id; another cluster refuses to write, unless it takes over after a restore
 //   - epoch, version, index: the state up to which all changes are copied; "version" is 0 during a resync. While the
 //     field "choice" is empty, a replica that has not applied entry "index" does not write. An "epoch" of 2^64-1 means
-//     that the group was rolled back, and no node writes until an operator confirms
+//     that a rollback or recovery has lost changes that the target holds, and no node writes until an operator confirms
 //   - seen: the newest state version from which any key was copied; a node with an older state does not write
 //   - offset: the wall time minus the cluster clock, used for expiry times
 //   - writer: the copying node, or empty

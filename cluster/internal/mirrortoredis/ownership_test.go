@@ -35,6 +35,7 @@ func TestMirrorRepairsMigratedKeysOverwrittenByPartitionedLeader(t *testing.T) {
 			write(r.east, discarded.command...)
 			r.awaitWrongWrite(discarded.key, discarded.value)
 			r.replaceEast(recovered)
+			r.confirmRefusal()
 			r.expectEqual()
 		})
 	}
@@ -199,9 +200,33 @@ func TestMirrorCopiesSurvivingSideAfterTwoConcurrentDisasterRecoveries(t *testin
 				write(winner, "SET", fmt.Sprint("winner.", i), "1")
 			}
 			r.replaceEast(winner)
+			r.confirmRefusal()
 			r.expectEqual()
 		})
 	}
+}
+
+// The target may have the only copy of the writes that a recovery has lost.
+func TestMirrorKeepsWritesLostInRecoveryUntilConfirmed(t *testing.T) {
+	t.Parallel()
+	r := newRegion(t)
+	recovered := r.fork(r.east, 7)
+	write(r.east, "SET", "lost.1", "1")
+	r.awaitValue("lost.1", "1")
+	for i := range 10 { // the group passes the cursor's version before the mirror sees it
+		write(recovered, "SET", fmt.Sprint("new.", i), "1")
+	}
+	follower := recovered.c.newReplica(r.mirror)
+	follower.generation, follower.outdated = recovered.generation, recovered.outdated
+	follower.install(recovered)
+	r.replaceEast(follower)
+
+	r.awaitRefusal()
+	if r.target.Get(t.Context(), "lost.1").Val() != "1" {
+		t.Fatal("the mirror has deleted a lost write without a confirmation")
+	}
+	r.confirmRefusal()
+	r.expectEqual()
 }
 
 // A replica that is waiting for its first snapshot deletes nothing, and reports that no node is copying.

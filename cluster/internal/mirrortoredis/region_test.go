@@ -108,6 +108,23 @@ func (r *region) replaceEast(next *replica) {
 	r.mirror.Add(next, next.changes)
 }
 
+// awaitRefusal waits until a copier refuses to replace the target's newer values.
+func (r *region) awaitRefusal() {
+	r.t.Helper()
+	await(r.t, "the state refused", func() bool {
+		return slices.ContainsFunc(r.mirror.Status(), func(s Status) bool {
+			return s.State == Refused && strings.Contains(s.Error, "newer values")
+		})
+	})
+}
+
+// confirmRefusal gives up the target's newer values, as an operator would.
+func (r *region) confirmRefusal() {
+	r.t.Helper()
+	r.awaitRefusal()
+	r.mirror.Resync(true)
+}
+
 // migrate appends a migration of the slots below end to the logs. Only the source replica applies it.
 func migrate(number string, from, to *replica, end int) {
 	text, slot := from.Name()+">"+to.Name(), strconv.Itoa(end)

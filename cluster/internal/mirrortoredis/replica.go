@@ -41,7 +41,8 @@ func (c *copier) compareReplica(at cursor) (behind, ahead bool) {
 			mine.seen = m.StateVersion()
 			behind = c.later(c.known, mine)
 			ahead = c.later(mine, at)
-			c.diverged = c.diverged || c.hasDiverged(at, mine, m.Clock()+m.Offset()) || c.hadDiverged(at, mine, m)
+			c.diverged = c.diverged || c.hasDiverged(at, mine, m.Clock()+m.Offset()) || c.hadDiverged(at, mine, m) ||
+				c.lostInRecovery(at, mine, m.RecoveredFrom())
 			if !sameGeneration(c.known.generation, mine.generation) {
 				// A recovery generation that this node has not heard of is newer than its own. After a
 				// recovery, a replica is empty until its first snapshot.
@@ -80,6 +81,17 @@ func (c *copier) hadDiverged(at, mine cursor, m fsm.State) bool {
 		setBack := r.Wall > m.Clock()+m.Offset() // by an operator
 		return !setBack && c.hasDiverged(at, mine, r.Wall)
 	})
+}
+
+// lostInRecovery reports whether the target may hold changes that a recovery has discarded: its cursor is from an earlier
+// recovery generation, and past the point from which the group went on. A cursor of another epoch cannot be compared
+// with that point, as after two recoveries, and counts as past it.
+func (c *copier) lostInRecovery(at, mine cursor, from fsm.RecoveryPoint) bool {
+	superseded := !sameGeneration(at.generation, mine.generation) && c.later(mine, at)
+	if !superseded || from == (fsm.RecoveryPoint{}) || at.seen == 0 { // a confirmation resets seen: see takeOver
+		return false
+	}
+	return at.epoch != from.Epoch || at.seen > from.StateVersion
 }
 
 // later reports whether cursor a is known to reflect a later group state than b. Epochs and versions cannot

@@ -181,7 +181,7 @@ func (c *copier) status() Status {
 	}
 	if working && n.diverged {
 		s.State = Refused
-		s.Error = fmt.Sprintf("%s has newer values than the cluster, whose data may have been rolled back: "+
+		s.Error = fmt.Sprintf("%s has newer values than the cluster, as after a recovery or a rollback of its data: "+
 			"save those that you need, and then run %q, which replaces them", n.target, c.mirror.cfg.Target.resyncCommand())
 		s.ErrorMs = 0
 	}

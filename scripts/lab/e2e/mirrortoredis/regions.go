@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"reflect"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +35,7 @@ type scenario struct {
 
 	stopClients func() error
 	written     atomic.Int64 // acknowledged writes
+	recovered   bool         // the current step has recovered a group
 }
 
 // runRegions injects faults one at a time while clients write. After each, the mirrors must match the cluster
@@ -78,6 +81,10 @@ func runRegions(ctx context.Context, l *harness, short bool) (err error) {
 
 // converge checks that the mirrors become equal to the cluster in time, and that they then report no fault.
 func (s *scenario) converge(ctx context.Context) error {
+	if s.recovered {
+		s.recovered = false
+		defer s.confirmRefusals(ctx)()
+	}
 	began := time.Now()
 	var took time.Duration
 	var matched keyspace // the cluster's keys when the mirrors first equal them
@@ -108,6 +115,32 @@ func (s *scenario) converge(ctx context.Context) error {
 	}
 	// Compare again, since nodes may have gained replicas while converging.
 	return until(ctx, convergeTimeout, func(context.Context) error { return s.compareSince(matched) })
+}
+
+// confirmRefusals resyncs every mirror that keeps the writes that a recovery has lost, until stop is called. A region
+// refuses only once it has learned of the recovery.
+func (s *scenario) confirmRefusals(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var confirming sync.WaitGroup
+	confirming.Go(func() {
+		for tick := time.Tick(time.Second); ctx.Err() == nil; <-tick {
+			list, _ := s.statuses()
+			regions := map[string]bool{}
+			for _, at := range list {
+				if at.state == "refused" && strings.Contains(at.err, "newer values") {
+					regions[at.region] = true
+				}
+			}
+			for region := range regions {
+				err := s.ctl(ctx, "east-1", "mirror", "resync", "--yes", region)
+				s.logf("confirmed the resync of %s, which had lost writes; error: %v", region, err)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		confirming.Wait()
+	}
 }
 
 // compareSince compares the mirrors with the cluster. A difference is final unless the cluster's keys have changed since

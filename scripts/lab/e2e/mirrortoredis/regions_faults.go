@@ -146,6 +146,7 @@ func (s *scenario) cancelMove(ctx context.Context) error {
 
 // recover recovers groups through a node, retrying until that node sees them without a leader.
 func (s *scenario) recover(ctx context.Context, node string, groups ...string) error {
+	s.recovered = true
 	for _, group := range groups {
 		if err := until(ctx, catchUpTimeout, func(ctx context.Context) error {
 			return s.ctl(ctx, node, "recover", group, "--yes")
