@@ -20,7 +20,7 @@ import (
 // A grant ends cleanly when its holder releases it or closes its session. It ends uncleanly when it expires, is
 // revoked with LOCK.FORCE, or its session expires. An unclean end starts the lock delay: if no holder is left,
 // the key is kept and cannot be acquired until the delay is over. DEL, and SET of another value, remove the lock
-// immediately, without a delay.
+// immediately, without a delay; but see [view.setWouldRevoke].
 type lock struct {
 	mode      mode
 	permanent bool  // semaphore: the key is kept even if nobody holds permits
@@ -91,6 +91,17 @@ func (v *view) lockHeldBy(key []byte, owner string) (l lock, held bool) {
 	}
 	l = e.lock().withoutExpired(v)
 	return l, l.holders.ByName(owner) != nil && !v.legacySetRemovesLock(l.holders.First(), owner)
+}
+
+// setWouldRevoke reports whether a SET would end the grants of a shared lock or a semaphore, and must be refused. The
+// caller may be a reader that renews too late, and a writer could then join the other readers.
+func (v *view) setWouldRevoke(key, value []byte) bool {
+	e := v.find(key)
+	if e == nil || e.lock() == nil || !v.separatesGrants(e.lock()) || v.legacySetRevokesGrants() {
+		return false
+	}
+	l := e.lock().withoutExpired(v)
+	return l.holders.Len() > 0 && (l.isSemaphore() || l.holders.ByName(string(value)) == nil)
 }
 
 // separatesGrants reports whether l can have several holders, so that a command on its key must not shorten the grant

@@ -39,6 +39,9 @@ func (v *view) legacyMatchesExpiredReader() bool { return !v.hasLevel(oldlevel.O
 // Up to 0.5.0: the name of an expired reader stays the lock's value until the lock next changes.
 func (m *machine) legacyKeepsExpiredReader() bool { return m.level < oldlevel.Owners }
 
+// Up to 0.7.0: a SET of another value than a reader's name replaces a shared lock or a semaphore.
+func (v *view) legacySetRevokesGrants() bool { return !v.hasLevel(feature.KeptGrants) }
+
 // Up to 0.7.0: SEM.ACQUIRE fails if its LIMIT is not the semaphore's.
 func (v *view) legacyFixedLimit() bool { return !v.hasLevel(feature.ChangingLimits) }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"phonond/fsm/errtext"
 	"phonond/fsm/internal/oldlevel"
 	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
@@ -62,7 +63,6 @@ func TestSettingASharedLockRenewsOnlyTheNamedReader(t *testing.T) {
 		"SET k a XX PX 1000": {1000, 60000}, "SET k a IFEQ a PX 90000": {90000, 60000}, "PSETEX k 1000 a": {1000, 60000},
 		"SET k b XX PX 1000": {5000, 1000}, "SET k b KEEPTTL": {5000, 60000}, "SET k a PXAT 1": {0, 60000},
 		"SET k b IFEQ b PX 1000": {5000, 60000},
-		"SET k stranger PX 1000": nil, "SET k stranger PXAT 1": nil,
 	} {
 		r := withReaders(newHarness(t))
 		r.must(renewal)
@@ -101,8 +101,36 @@ func TestExpireShortensTheOnlyGrantOfASharedLockOrSemaphoreOnlyAtLevel7(t *testi
 	}
 }
 
-func TestUnconditionalSetOfAnExpiredReaderOverwritesTheLock(t *testing.T) {
-	r := withReaders(newHarness(t))
+func TestSetThatWouldRevokeOtherGrantsIsRefused(t *testing.T) {
+	for _, acquire := range []string{"LOCK.ACQUIRE k %s SHARED", "SEM.ACQUIRE k %s LIMIT 2"} {
+		for _, line := range []string{
+			"SET k a", "SET k a XX PX 300", "SET k a KEEPTTL", "SET k a PXAT 1", "SET k a GET", "SET k stranger IFNE x",
+			"SETEX k 1 a", "PSETEX k 300 a", "GETSET k a", "MSET other v k a",
+		} {
+			r := newHarness(t)
+			r.must(fmt.Sprintf(acquire, "a 5000"))
+			r.must(fmt.Sprintf(acquire, "b 60000"))
+			r.clock += 5001
+			wantReply(t, r.line(line), errtext.SetRevokes)
+			wantReply(t, r.line("SET k a NX"), resp.Null)
+			wantReply(t, r.line("EXISTS other"), resp.Int(0))
+			if got := r.grantTTLs(); len(got) == 0 || got[len(got)-1] < 50000 {
+				t.Errorf("%s, then %s: TTLs = %v, want the grant of b", acquire, line, got)
+			}
+			r.clock += 60000
+			r.must(line)
+		}
+	}
+}
+
+func TestSetByAHolderOfPermitsIsRefused(t *testing.T) {
+	r := newHarness(t)
+	r.must("SEM.ACQUIRE k a 5000 LIMIT 2")
+	wantReply(t, r.line("SET k a PX 9000"), errtext.SetRevokes)
+}
+
+func TestReplayBelowLevel10LetsAnExpiredReaderOverwriteTheLock(t *testing.T) {
+	r := withReaders(harnessAtLevel(t, feature.Deferrals))
 	r.clock += 5001
 	wantReply(t, r.line("SET k a XX PX 300"), resp.OK)
 	wantReply(t, r.line("GET k"), resp.Str("a"))

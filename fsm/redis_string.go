@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"phonond/fsm/errtext"
 	"phonond/fsm/internal/cmdarg"
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/expiry"
@@ -108,6 +109,9 @@ func setAccess(args [][]byte) string {
 //	    unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]
 func setCmd(t *txn, args [][]byte) resp.Value {
 	if len(args) == 3 {
+		if t.setWouldRevoke(args[1], args[2]) {
+			return errtext.SetRevokes
+		}
 		t.setString(args[1], t.storable(args[2]), 0)
 		return resp.OK
 	}
@@ -137,6 +141,9 @@ func setCmd(t *txn, args [][]byte) resp.Value {
 			return reply
 		}
 		return resp.Null
+	}
+	if t.setWouldRevoke(args[1], args[2]) {
+		return errtext.SetRevokes
 	}
 
 	if o.keepTTL && old != nil {
@@ -217,6 +224,9 @@ func (t *txn) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 	if errReply.IsError() {
 		return errReply
 	}
+	if t.setWouldRevoke(args[1], args[3]) {
+		return errtext.SetRevokes
+	}
 	t.setString(args[1], string(args[3]), at)
 	t.notify(EventGeneric, "expire", args[1])
 	return resp.OK
@@ -224,6 +234,9 @@ func (t *txn) setWithTTL(name string, unit int64, args [][]byte) resp.Value {
 
 // getsetCmd implements GETSET key value.
 func getsetCmd(t *txn, args [][]byte) resp.Value {
+	if t.setWouldRevoke(args[1], args[2]) {
+		return errtext.SetRevokes
+	}
 	old := getCmd(&t.view, args)
 	if !old.IsError() {
 		t.setString(args[1], string(args[2]), 0)
@@ -282,6 +295,9 @@ func msetCmd(t *txn, args [][]byte) resp.Value {
 		return resp.ErrArity("mset")
 	}
 	for i := 1; i < len(args); i += 2 {
+		if t.setWouldRevoke(args[i], args[i+1]) {
+			return errtext.SetRevokes
+		}
 		t.setString(args[i], string(args[i+1]), 0)
 	}
 	return resp.OK

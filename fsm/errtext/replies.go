@@ -41,6 +41,8 @@ var (
 		"ERR the key is a semaphore, not a lock")
 	IsLock = reply("ERR the key is a lock, not a semaphore; use the LOCK commands or another key",
 		"ERR the key is a lock, not a semaphore")
+	SetRevokes = reply("ERR this would revoke all grants of a shared lock or semaphore; renew a grant by its token, "+
+		"acquire it again if it has expired, or DEL the key", "ERR")
 	NotLock = reply("WRONGTYPE the key holds an ordinary string, not a lock",
 		"WRONGTYPE the key holds an ordinary string, not a lock")
 	Token = reply("ERR the fencing token must be a non-negative integer",

@@ -20,6 +20,7 @@
 //   - Level 10, for guards: AGG.BIND, AGG.GUARD, AGG.SOURCES, AGG.BEGIN, AGG.DIFFERS, AGG.SAMPLE, AGG.INDEX, AGG.SPLIT,
 //     SAMPLES in AGG.ADD, REF.GUARD and REF.RESOLVE; dead letters and similar keys in AGG.GET; the ledger of deferred
 //     rows; refusals in REF.RECORDS
+//   - Level 10, for shared locks and semaphores: a SET that would revoke their grants is refused
 //   - Level 10, for LOCK.TOP: "foremost.among"
 //   - Level 10, for regions: groups of two voters in each of two regions; "lossless" and "earlier_loss" in a
 //     recovered group's metadata
@@ -48,6 +49,9 @@ const Bindings = Allowances
 
 // ChangingLimits lets SEM.ACQUIRE pass another LIMIT than the holders did.
 const ChangingLimits = Allowances
+
+// KeptGrants refuses a SET that would revoke the grants of a shared lock or a semaphore.
+const KeptGrants = Allowances
 
 // OwnLocks lets LOCK.TOP rank only the locks that its user may read.
 const OwnLocks = Allowances
