@@ -436,6 +436,11 @@ var Table = []Difference{
 		Why: "A key has one version, which mirrors use to detect every change. Redis does not count XREADGROUP, " +
 			"XACK, XCLAIM, XAUTOCLAIM, XGROUP and XSETID.",
 	},
+	{
+		Commands: []string{"client|pause", "client|unpause"},
+		What:     "Only the clients of this node are paused. Writes through other nodes go on.",
+		Why:      "A pause takes one node out of a load balancer. To stop writes on all nodes, use `ACL SETUSER`.",
+	},
 }
 
 // takesNumKeys matches the commands whose second argument is the number of keys.
