@@ -9,7 +9,6 @@ import (
 	"phonond/fsm/internal/cmddef"
 	"phonond/fsm/internal/holder"
 	"phonond/redisproto/command"
-	"phonond/redisproto/feature"
 	"phonond/redisproto/resp"
 )
 
@@ -160,7 +159,7 @@ type RecoveryPoint struct{ Epoch, StateVersion uint64 }
 func (m *machine) RecoveredFrom() RecoveryPoint { return m.recoveredFrom }
 
 func (m *machine) BeginEpoch(r Recovery) {
-	if m.level >= feature.RecoveryPoints {
+	if !m.legacyForgetsRecoveryPoint() {
 		m.recoveredFrom = RecoveryPoint{Epoch: m.epoch, StateVersion: m.version}
 	}
 	if r.Lossless {

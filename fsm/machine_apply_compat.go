@@ -20,6 +20,9 @@ func (m *machine) legacyWritesAfterDroppedReply() bool { return m.level < oldlev
 // Up to 0.7.0: no call is postponed or aborted for its memory.
 func (m *machine) legacyPostponesNothing() bool { return m.level < feature.Allowances }
 
+// Up to 0.7.0: a group does not remember the state from which it was recovered.
+func (m *machine) legacyForgetsRecoveryPoint() bool { return m.level < feature.RecoveryPoints }
+
 // Up to 0.7.0: the digest covers all of a long string, after every change to its key.
 func (m *machine) legacyHashesWholeStrings() bool { return m.level < feature.Allowances }
 

@@ -190,8 +190,12 @@ func TestClientCannotNameTheCluster(t *testing.T) {
 		if v := client.Do(guard("")...); v.IsError() {
 			t.Errorf("on the trusted port: %s", v.Str)
 		}
-		if v := client.Do(append(guard(""), "id=a&lineage=a&restored=0")...); !strings.Contains(v.Str, "wrong number") {
-			t.Errorf("with an identity of the client's: %+v", v)
+		const identity = "id=a&lineage=a&restored=0"
+		if v := client.Do(append(guard(""), identity)...); !strings.Contains(v.Str, "fencing token") {
+			t.Errorf("with an identity in place of the token: %+v", v)
+		}
+		if v := client.Do(append(guard(""), "0", identity)...); !strings.Contains(v.Str, "syntax error") {
+			t.Errorf("with an identity after the token: %+v", v)
 		}
 	}, clustertest.Region{Name: "solo", Nodes: 1})
 }
