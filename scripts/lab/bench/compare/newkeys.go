@@ -91,7 +91,7 @@ func (s *servers) prepareKeyWorkers(ctx context.Context, o options) ([]keyWorker
 // zipf names the workload in which one worker's cache gets events on 100,000 keys, with a Zipf distribution.
 const zipf = "zipf"
 
-// zipfTime is the least duration of a round, which has to include several checkpoints.
+// zipfTime is about the least duration of a round, which has to include several checkpoints.
 const zipfTime = 10 * time.Second
 
 // compareZipf prints the rates of the clients, and with -release also of that release's, all on the same cluster.
@@ -106,10 +106,17 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 		for _, cache := range []struct{ name, flag string }{
 			{"default", "-foreground"}, {"background references", "-size=10000"}, {"likewise, for all keys", "-size=200000"},
 		} {
+			// More events merge more, so all rounds get as many as a trial run takes in.
+			d := max(o.each, zipfTime)
+			trial, err := versions[0].measure(ctx, client, leader.Addr(), d, "-zipf", zipfKeys, cache.flag)
+			if err != nil {
+				return err
+			}
+			events := fmt.Sprintf("-events=%.0f", trial.burst*d.Seconds())
 			var taken, sustained, records [2][]float64
 			for range o.rounds {
 				for i, v := range versions {
-					r, err := v.measure(ctx, client, leader.Addr(), max(o.each, zipfTime), "-zipf", zipfKeys, cache.flag)
+					r, err := v.measure(ctx, client, leader.Addr(), d, "-zipf", zipfKeys, cache.flag, events)
 					if err != nil {
 						return err
 					}
@@ -118,7 +125,7 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 				}
 			}
 			for i, v := range versions {
-				fmt.Printf("| %s | %s | %.0f | %.0f | %.1f |\n", clientLabel(client, v.release), cache.name,
+				fmt.Printf("| %s | %s | %.0f | %.0f | %.2f |\n", clientLabel(client, v.release), cache.name,
 					middle(taken[i]), middle(sustained[i]), middle(records[i]))
 			}
 		}

@@ -54,6 +54,7 @@ func main() {
 	addr := flag.String("addr", "", "the host:port of a node")
 	collection := flag.String("collection", "", "the name that distinguishes these records from others")
 	seconds := flag.Float64("seconds", 1, "how long to add events")
+	limit := flag.Int("events", 0, "how many events to add, in place of -seconds")
 	zipf := flag.Int("zipf", 0, "the number of keys, if events follow a Zipf distribution")
 	size := flag.Int("size", client.DefaultCacheSize, "the size of the cache")
 	foreground := flag.Bool("foreground", false, "acquire references in Set")
@@ -80,7 +81,7 @@ func main() {
 	events := 0
 	burst := 0.0
 	rate := func() float64 { return float64(events) / time.Since(began).Seconds() }
-	for time.Since(began).Seconds() < *seconds {
+	for events < *limit || *limit == 0 && time.Since(began).Seconds() < *seconds {
 		check(cache.Set(ctx, keyOf(events), 1))
 		events++
 		if events <= client.DefaultCacheSize {

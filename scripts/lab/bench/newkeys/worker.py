@@ -13,6 +13,7 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("-addr", help="the host:port of a node")
 parser.add_argument("-collection", help="the name that distinguishes these records from others")
 parser.add_argument("-seconds", type=float, default=1, help="how long to add events")
+parser.add_argument("-events", type=int, default=0, help="how many events to add, in place of -seconds")
 parser.add_argument("-zipf", type=int, default=0, help="the number of keys, if events follow a Zipf distribution")
 parser.add_argument("-size", type=int, default=10000, help="the size of the cache")
 parser.add_argument("-foreground", action="store_true", help="acquire references in set")
@@ -46,7 +47,7 @@ with phonond.Client(options.addr) as client, phonond.Process(client) as process:
     cache.expire_all()
 
     began, events, burst = time.monotonic(), 0, 0.0
-    while time.monotonic() - began < options.seconds:
+    while events < options.events if options.events else time.monotonic() - began < options.seconds:
         key = keys[events % len(keys)] if keys else str(events)
         cache.set(key, Views(process, collection=options.collection, doc={"n": 1}))
         events += 1
