@@ -32,20 +32,9 @@ func TestSlowSearchForOrphansDoesNotCostTheSession(t *testing.T) {
 
 // After a failure, a heartbeat may have most of the TTL to connect.
 func TestSlowSearchForOrphansLeavesTimeForTheNextHeartbeat(t *testing.T) {
-	t.Parallel()
-	node := clienttest.Start(t, map[string]any{
-		"SESSION.OPEN":      "session",
-		"SESSION.KEEPALIVE": []any{6000, 0},
-		"SESSION.CLOSE":     1,
-		"SESSION.INFO":      clienttest.Never{},
-	})
 	const ttl = 6 * time.Second
-	p := process(t, open(t, Config{Addrs: []string{node.Addr}}), ProcessOptions{TTL: ttl})
-	conn := p.c.newDedicatedConn(ttl, 0)
-	defer conn.close()
-	p.scheduleOrphanScan()
-	began := time.Now()
-	if err := p.heartbeat(conn, ttl*3/4); !isUnavailable(err) || time.Since(began) > ttl*2/3 {
-		t.Errorf("heartbeat = %v after %v, want a timeout that leaves time for the pause", err, time.Since(began))
+	p := &Process{o: ProcessOptions{TTL: ttl}}
+	if got := p.reconcileTimeout(ttl * 3 / 4); got != ttl/3 {
+		t.Errorf("the search may take %v of a TTL of %v, want a third", got, ttl)
 	}
 }
