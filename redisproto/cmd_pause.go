@@ -36,6 +36,10 @@ func (p *pauser) set(next *pause) {
 	}
 }
 
+// errPauseWrite stops a cut-over script for Redis, which takes OK to mean that the data no longer changes.
+var errPauseWrite = resp.Err("ERR CLIENT PAUSE WRITE would not stop the writes through other nodes. " +
+	"To stop those, run ACL SETUSER user -@write for each user. To drain only this node, omit WRITE")
+
 // CLIENT PAUSE timeout [WRITE|ALL]
 func clientPause(c *Client, args [][]byte) resp.Value {
 	all := true
@@ -46,6 +50,9 @@ func clientPause(c *Client, args [][]byte) resp.Value {
 		write, ok := yesNo(args[3], "write", "all")
 		if !ok {
 			return resp.Err("ERR CLIENT PAUSE mode must be WRITE or ALL")
+		}
+		if write && c.srv.cfg.Nodes() > 1 {
+			return errPauseWrite
 		}
 		all = !write
 	}

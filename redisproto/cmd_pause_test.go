@@ -64,3 +64,10 @@ func TestClientPauseWriteDelaysOnlyTransactionsThatWrite(t *testing.T) {
 	admin.exchange(cmd("CLIENT", "UNPAUSE"), "+OK\r\n")
 	writer.want("*1\r\n+OK\r\n")
 }
+
+func TestClientPauseWriteIsRefusedWithOtherNodes(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Nodes = func() int { return 2 }
+	_, addr := start(t, cfg, newMemBackend())
+	dial(t, addr).exchange(lines("CLIENT PAUSE 1000000 WRITE", "SET k v", "CLIENT PAUSE 1 ALL"), "-"+errPauseWrite.Str+"\r\n+OK\r\n+OK\r\n")
+}

@@ -132,16 +132,9 @@ var faultCases = []faultCase{
 		why:   "restore",
 	},
 	{
-		name:  "writes paused",
-		via:   "east-2",
-		fault: toggled("east-2", "CLIENT PAUSE 3600000 WRITE", "CLIENT UNPAUSE"),
-		reply: noReply,
-		why:   "CLIENT PAUSE",
-	},
-	{
-		name:   "writes paused on another node",
+		name:   "another node paused",
 		via:    "west-1",
-		fault:  toggled("east-1", "CLIENT PAUSE 3600000 WRITE", "CLIENT UNPAUSE"),
+		fault:  toggled("east-1", "CLIENT PAUSE 60000", "PING"),
 		reply:  "OK",
 		why:    "node east-1: CLIENT PAUSE",
 		serves: true,
@@ -162,9 +155,9 @@ var faultCases = []faultCase{
 	},
 }
 
-// requestErrors are the documented errors that depend on the command or its timing, not on a lasting state of a
-// node or group.
-var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION", "UNCONFIRMED", "MISMATCH"}
+// requestErrors are the documented errors that depend on the client, the command or its timing, not on a lasting
+// state of a node or group.
+var requestErrors = []string{"TRYAGAIN", "TIMEOUT", "CROSSSLOT", "NOSESSION", "UNCONFIRMED", "MISMATCH", "DENIED"}
 
 // TestEveryDocumentedErrorIsProvokedByAFaultTest fails if the manual lists an error that
 // [TestHealthReportsAgreeWithWriteOutcomes] does not provoke.

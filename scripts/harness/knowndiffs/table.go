@@ -438,7 +438,7 @@ var Table = []Difference{
 	},
 	{
 		Commands: []string{"client|pause", "client|unpause"},
-		What:     "Only the clients of this node are paused. Writes through other nodes go on.",
+		What:     "Only the clients of this node are paused. So `WRITE` is refused if there are other nodes.",
 		Why:      "A pause takes one node out of a load balancer. To stop writes on all nodes, use `ACL SETUSER`.",
 	},
 }
