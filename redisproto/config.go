@@ -30,6 +30,8 @@ type Config struct {
 	// Protected rejects non-local clients if no password is set. Default true. Turn it off only if the main port
 	// requires client certificates; the trusted port then does not accept a password alone.
 	Protected bool
+	// PublicPlaintext admits clients without TLS from public addresses: see [IsPublicPeer]. Default false.
+	PublicPlaintext bool
 	// Debug selects the clients that may use DEBUG: "no" (the default), "local" or "yes".
 	Debug string
 	// CloseOnOutage closes the connection of a program written for Redis instead of sending it a [resp.Outage] reply.

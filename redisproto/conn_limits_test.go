@@ -111,47 +111,60 @@ func TestMaxClientsRejectsNewConnections(t *testing.T) {
 	d.exchange(cmd("PING"), "+PONG\r\n")
 }
 
-// remoteListener is a listener whose peers appear to be on another machine.
-type remoteListener struct{ net.Listener }
+// remoteListener is a listener whose peers appear to have the address ip.
+type remoteListener struct {
+	net.Listener
+	ip string
+}
 
-type remoteConn struct{ *net.TCPConn }
+type remoteConn struct {
+	*net.TCPConn
+	ip string
+}
 
-func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4711} }
+func (remoteConn) LocalAddr() net.Addr    { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 6379} }
+func (c remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip), Port: 4711} }
 
-func (a remoteListener) Accept() (net.Conn, error) {
-	conn, err := a.Listener.Accept()
+func (l remoteListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return remoteConn{conn.(*net.TCPConn)}, nil
+	return remoteConn{conn.(*net.TCPConn), l.ip}, nil
 }
 
-func TestProtectedModeRejectsRemoteClients(t *testing.T) {
+func TestClientIsRefusedByItsAddress(t *testing.T) {
+	const unprotected, plaintext = "-DENIED This server runs in protected mode", "-DENIED This port has no TLS"
 	for _, tt := range []struct {
-		name           string
-		protected      bool
-		password       string
-		remoteListener bool
-		want           string
+		name, ip, password string
+		configure          func(*Config)
+		want               string
 	}{
-		{name: "without a password", protected: true, remoteListener: true, want: "-DENIED "},
-		{name: "from this machine", protected: true, want: "+PONG\r\n"},
-		{name: "with a password", protected: true, password: "sesame", remoteListener: true, want: "-NOAUTH "},
-		{name: "turned off", remoteListener: true, want: "+PONG\r\n"},
+		{name: "without a password", ip: "10.1.2.3", want: unprotected},
+		{name: "from this machine", ip: "127.0.0.1", want: "+PONG\r\n"},
+		{name: "with a password", ip: "10.1.2.3", password: "sesame", want: "-NOAUTH "},
+		{name: "not protected", ip: "10.1.2.3", configure: func(c *Config) { c.Protected = false }, want: "+PONG\r\n"},
+		{name: "from a VPN", ip: "100.64.0.1", password: "sesame", want: "-NOAUTH "},
+		{name: "from a private IPv6 address", ip: "fd00::1", password: "sesame", want: "-NOAUTH "},
+		{name: "from a public address", ip: "192.0.2.7", password: "sesame", want: plaintext},
+		{name: "from the node's own public address", ip: "192.0.2.1", password: "sesame", want: "-NOAUTH "},
+		{name: "from a public IPv6 address", ip: "2001:db8::1", password: "sesame", want: plaintext},
+		{
+			name: "from a public address that is allowed", ip: "192.0.2.7", password: "sesame",
+			configure: func(c *Config) { c.PublicPlaintext = true }, want: "-NOAUTH ",
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := DefaultConfig()
-			cfg.Protected = tt.protected
+			if tt.configure != nil {
+				tt.configure(&cfg)
+			}
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
 			}
-			addr := ln.Addr().String()
-			if tt.remoteListener {
-				ln = remoteListener{ln}
-			}
-			startOn(t, cfg, newMemBackend(), ln).SetPasswords(strings.Fields(tt.password))
-			p := dial(t, addr)
+			startOn(t, cfg, newMemBackend(), remoteListener{ln, tt.ip}).SetPasswords(strings.Fields(tt.password))
+			p := dial(t, ln.Addr().String())
 			p.exchange(cmd("PING"), tt.want)
 			if strings.HasPrefix(tt.want, "-DENIED") {
 				if _, err := io.ReadAll(p); err != nil {

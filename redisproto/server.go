@@ -64,6 +64,7 @@ type Server struct {
 
 	foreignWarning, outageWarning    throttle // about clients that do not speak RESP, and that an outage disconnects
 	untrustedWarning, refusalWarning throttle // about clients outside and inside the trusted networks
+	plaintextWarning                 throttle
 
 	diverting atomic.Bool                        // see [Server.DivertClients]
 	dismisses atomic.Pointer[func(*Client) bool] // see [Server.DismissClients]

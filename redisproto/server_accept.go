@@ -27,7 +27,12 @@ var (
 	errProtected  = resp.Err("DENIED This server runs in protected mode: it has no password, so it takes connections " +
 		"from its own machine only. Set a password, or require client certificates with resp.tls.client_ca, " +
 		"and restart the server.")
+	errPlaintext = resp.Err("DENIED " + PlaintextRefusal)
 )
+
+// PlaintextRefusal tells a client at a public address why a port without TLS does not serve it.
+const PlaintextRefusal = "This port has no TLS, and the client's address is not private, so passwords and data could " +
+	"cross the internet in the clear. Set resp.tls, or resp.public_plaintext if the network is yours, and restart the server."
 
 // accept serves ln until it is closed, and returns that error unless the server has closed it. It retries other errors
 // with backoff.
@@ -69,6 +74,14 @@ func (s *Server) admit(ln net.Listener, conn net.Conn, config *tls.Config) *Clie
 	}
 	if s.cfg.Protected && !s.HasPassword() && !local(conn.RemoteAddr()) {
 		s.refuse(conn, config, errProtected, s.clients.rejecting.Load())
+		return nil
+	}
+	if config == nil && !s.cfg.PublicPlaintext && IsPublicPeer(conn.LocalAddr(), ipOf(conn.RemoteAddr())) {
+		if s.plaintextWarning.due() {
+			s.cfg.Logger.Warn("refused a client at a public address: set resp.tls, or resp.public_plaintext if the network is yours",
+				"client", conn.RemoteAddr().String())
+		}
+		s.refuse(conn, config, errPlaintext, s.clients.rejecting.Load())
 		return nil
 	}
 	return s.register(conn, config, netip.Addr{})
@@ -120,6 +133,17 @@ func local(addr net.Addr) bool {
 	}
 	return ipOf(addr).IsLoopback()
 }
+
+// sharedAddresses is the range of RFC 6598, which VPNs and Kubernetes use as a private network.
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// IsPublic reports whether traffic with ip may cross the internet.
+func IsPublic(ip netip.Addr) bool {
+	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedAddresses.Contains(ip.Unmap())
+}
+
+// IsPublicPeer reports whether a client that has connected to the address own is public, and on another machine.
+func IsPublicPeer(own net.Addr, peer netip.Addr) bool { return IsPublic(peer) && peer != ipOf(own) }
 
 // ipOf returns a peer's IP address in the form that networks match. It is zero if addr has none.
 func ipOf(addr net.Addr) netip.Addr {

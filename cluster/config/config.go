@@ -93,6 +93,8 @@ type RESP struct {
 	UsersFile string
 	users     Secret // the content of UsersFile
 	TLS       RESPTLS
+	// PublicPlaintext lets ports without TLS serve clients at public addresses. Default false.
+	PublicPlaintext bool
 	// MaxClients is the maximum number of client connections. Default 10000.
 	MaxClients int
 	// IdleTimeout is how long a connection may be idle before it is closed. 0 means no limit. Default 0s.

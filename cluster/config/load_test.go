@@ -68,7 +68,7 @@ func TestEverySettingWorksAsFlagEnvAndFileKey(t *testing.T) {
 		"witness_regions": "west", "placement_rules": "eu:=east;x=y:=east",
 		"mirror":    "{east: {addresses: [h1], tls: {enabled: true}, databases: {1: 0}}}",
 		"log.level": "warn", "log.format": "json", "resp.cluster_enabled": "true", "sentinel.replicas": "true",
-		"resp.close_on_outage": "true", "cluster.relay": "false", "finish_upgrade": "true",
+		"resp.close_on_outage": "true", "cluster.relay": "false", "finish_upgrade": "true", "resp.public_plaintext": "true",
 	}
 	sample := func(s Setting) string {
 		switch kind := s.Kind(); {

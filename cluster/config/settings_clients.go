@@ -81,6 +81,13 @@ func (c *Config) respSettings() []Setting {
 			value: path(&c.RESP.TLS.ClientCA),
 		},
 		{
+			Key:     "resp.public_plaintext",
+			Default: "false",
+			Help: "Whether a node without resp.tls serves clients at public addresses. Turn it on only if that " +
+				"network is yours, or encrypted.",
+			value: boolean(&c.RESP.PublicPlaintext),
+		},
+		{
 			Key:     "resp.max_clients",
 			Default: "10000",
 			Help: "Maximum number of client connections. It is lowered, with a warning, if the open file limit is " +

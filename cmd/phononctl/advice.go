@@ -68,7 +68,7 @@ func advice(err error) string {
 	case errors.As(err, &dial) && errors.As(err, &host):
 		return "Connect by a name in the node's certificate, or pass such a name with --sni."
 	case errors.As(err, &dial) && slices.ContainsFunc(dial.Attempts, isDenied):
-		return "The node accepts only local clients until it has a password: run phononctl there, or set resp.password."
+		return "Connect from the node's own machine, or change the node's settings as its reply says."
 	case errors.Is(err, client.ErrNotApplied) && strings.Contains(err.Error(), resp.NoClusterYet):
 		return "Nothing was done: try again. A new cluster waits until all of its nodes are up; " +
 			"this node's log names those that are missing."
@@ -95,7 +95,7 @@ func advice(err error) string {
 	return ""
 }
 
-// isDenied reports whether a node has answered the first PING with the code of protected mode.
+// isDenied reports whether a node has refused the client for its address.
 func isDenied(a client.Attempt) bool { return strings.HasPrefix(a.Err.Error(), "DENIED ") }
 
 // isUnavailable reports whether err means that the cluster gave no definite reply.

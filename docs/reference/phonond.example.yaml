@@ -156,6 +156,9 @@ resp:
     key: /etc/phonond/resp.key
     #client_ca: /etc/phonond/clients-ca.crt
 
+  # Without tls, only clients at private addresses are served, unless this is true.
+  #public_plaintext: false
+
   # Client limits:
   #   max_clients     connections
   #   idle_timeout    idle time before a disconnect (0s: never)

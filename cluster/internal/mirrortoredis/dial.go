@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"phonond/redisproto"
 	"phonond/redisproto/command"
 	"phonond/redisproto/externalredis"
 )
@@ -118,14 +119,10 @@ func (t *Target) dialer() externalredis.Dialer {
 	return (&tls.Dialer{NetDialer: plain, Config: t.TLS}).DialContext
 }
 
-// sharedAddresses is the range of RFC 6598, which VPNs and Kubernetes use as a private network.
-var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
-
 // checkPlaintext returns an error unless the password and the keys may go to an IP address and port without TLS.
 func (t *Target) checkPlaintext(addr string) error {
 	to, err := netip.ParseAddrPort(addr)
-	ip := to.Addr().Unmap()
-	if t.PublicPlaintext || err == nil && (!ip.IsGlobalUnicast() || ip.IsPrivate() || sharedAddresses.Contains(ip)) {
+	if t.PublicPlaintext || err == nil && !redisproto.IsPublic(to.Addr()) {
 		return nil
 	}
 	return fmt.Errorf("%w: its address is not private, so the password and the keys could cross the internet in the clear: "+

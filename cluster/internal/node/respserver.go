@@ -29,6 +29,8 @@ const commandOverhead = 64 << 10
 func respSettings(conf *config.Config, log *slog.Logger) redisproto.Config {
 	rc := redisproto.DefaultConfig()
 	rc.Protected = conf.RESP.TLS.ClientCA == "" // a client certificate substitutes for a password
+	// With resp.tls, a port lacks TLS only by choice: sentinel.tls.
+	rc.PublicPlaintext = conf.RESP.PublicPlaintext || conf.RESP.TLS.Cert != ""
 	rc.MaxClients, rc.ClientsLimit = health.MaxClients(conf, log)
 	rc.IdleTimeout = conf.RESP.IdleTimeout
 	rc.MaxOutput = int(conf.RESP.OutputBuffer)
@@ -144,6 +146,7 @@ func (n *Node) openClientPorts() error {
 		Metrics:          n.telemetry.metrics.Handler(n.log),
 		Members:          n.membership,
 		NeedsCertificate: n.credentials.needsClientCertificate(),
+		PublicPlaintext:  n.cfg.Config.RESP.PublicPlaintext,
 		Log:              n.log,
 	})
 	return n.clients.openSentinel(n.sentinel, &n.cfg.Config.Sentinel, n.credentials.clientTLS())

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strconv"
+
+	"phonond/redisproto"
 )
 
 // defaultUser is the user of requests without credentials.
@@ -24,6 +26,8 @@ func (s *Server) authorize(command string, h http.Handler) http.Handler {
 		case !s.cfg.Accounts.HasPassword() && !trusted(r):
 			http.Error(w, "this node has no password, so only local clients may view this page: set resp.password",
 				http.StatusForbidden)
+		case r.TLS == nil && !s.cfg.PublicPlaintext && isPublic(r): // before a browser asks for the password
+			http.Error(w, redisproto.PlaintextRefusal, http.StatusForbidden)
 		case (given || s.cfg.Accounts.HasPassword()) && !s.cfg.Accounts.Authenticate(user, password):
 			w.Header().Set("WWW-Authenticate", `Basic realm="phonond", charset="UTF-8"`)
 			http.Error(w, "log in with the credentials of the Redis port; without ACL users, the user name is default",
@@ -40,11 +44,17 @@ func (s *Server) authorize(command string, h http.Handler) http.Handler {
 
 // trusted reports whether a client without a password is local or has a verified certificate.
 func trusted(r *http.Request) bool {
-	if verified(r) {
-		return true
-	}
-	peer, err := netip.ParseAddrPort(r.RemoteAddr)
-	return err == nil && peer.Addr().Unmap().IsLoopback() && isLocalHostHeader(r.Host)
+	return verified(r) || peerOf(r).IsLoopback() && isLocalHostHeader(r.Host)
+}
+
+func isPublic(r *http.Request) bool {
+	return redisproto.IsPublicPeer(r.Context().Value(http.LocalAddrContextKey).(net.Addr), peerOf(r))
+}
+
+// peerOf returns the client's IP address. It is zero if the client has none.
+func peerOf(r *http.Request) netip.Addr {
+	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return peer.Addr().Unmap()
 }
 
 // verified reports whether the client presented a certificate that passed verification.

@@ -26,7 +26,9 @@ type Config struct {
 	TLS *tls.Config
 	// NeedsCertificate is set if clients need a certificate. The probes do not.
 	NeedsCertificate bool
-	Accounts         Accounts
+	// PublicPlaintext admits clients without TLS from public addresses. The probes always do.
+	PublicPlaintext bool
+	Accounts        Accounts
 	// Alive is the liveness check. It blocks if the process hangs.
 	Alive   func() error
 	Probes  Probes

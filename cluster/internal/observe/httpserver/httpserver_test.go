@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -35,7 +36,8 @@ func server(change func(*Config)) *Server {
 // get returns the reply to a request from a client on this machine, which edit may change.
 func get(t *testing.T, s *Server, path string, edit func(*http.Request)) (code int, body string) {
 	t.Helper()
-	r := httptest.NewRequestWithContext(t.Context(), "GET", path, nil)
+	own := &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 8379}
+	r := httptest.NewRequestWithContext(context.WithValue(t.Context(), http.LocalAddrContextKey, own), "GET", path, nil)
 	r.RemoteAddr, r.Host = "127.0.0.1:1234", "localhost:8379"
 	if edit != nil {
 		edit(r)
@@ -111,6 +113,7 @@ func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 		c.Accounts = onlyAccount{password: "sesame"}
 	}
 	far := func(r *http.Request) { r.RemoteAddr = "10.1.2.3:1234" }
+	public := func(r *http.Request) { r.RemoteAddr = "192.0.2.7:1234"; r.SetBasicAuth("default", "sesame") }
 	for name, test := range map[string]struct {
 		configure func(*Config)
 		edit      func(*http.Request)
@@ -123,11 +126,16 @@ func TestMetricsAndConsoleRequireAuthorization(t *testing.T) {
 			far(r)
 			r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}
 		}, 200},
-		"an unverified certificate": {nil, func(r *http.Request) { far(r); r.TLS = &tls.ConnectionState{} }, 403},
-		"the right password":        {password, func(r *http.Request) { far(r); r.SetBasicAuth("default", "sesame") }, 200},
-		"a wrong password":          {password, func(r *http.Request) { r.SetBasicAuth("default", "sesam") }, 401},
-		"an unknown user":           {nil, func(r *http.Request) { r.SetBasicAuth("nobody", "") }, 401},
-		"a password is missing":     {password, nil, 401},
+		"an unverified certificate":        {nil, func(r *http.Request) { far(r); r.TLS = &tls.ConnectionState{} }, 403},
+		"the right password":               {password, func(r *http.Request) { far(r); r.SetBasicAuth("default", "sesame") }, 200},
+		"a wrong password":                 {password, func(r *http.Request) { r.SetBasicAuth("default", "sesam") }, 401},
+		"an unknown user":                  {nil, func(r *http.Request) { r.SetBasicAuth("nobody", "") }, 401},
+		"a password is missing":            {password, nil, 401},
+		"a public address":                 {password, public, 403},
+		"a public address, before a login": {password, func(r *http.Request) { public(r); r.Header.Del("Authorization") }, 403},
+		"the node's own public address":    {password, func(r *http.Request) { public(r); r.RemoteAddr = "192.0.2.1:1234" }, 200},
+		"a public address with TLS":        {password, func(r *http.Request) { public(r); r.TLS = &tls.ConnectionState{} }, 200},
+		"a public address that is allowed": {func(c *Config) { password(c); c.PublicPlaintext = true }, public, 200},
 		"a certificate is missing": {func(c *Config) {
 			password(c)
 			c.NeedsCertificate = true

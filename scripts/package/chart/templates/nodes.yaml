@@ -91,6 +91,9 @@ spec:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: PHONONCTL_ADDR, value: "127.0.0.1:6379"}
             {{- include "phonond.credentials" . | nindent 12 }}
+            {{- if eq .Values.tls.clients "none" }}
+            - {name: PHONOND_RESP_PUBLIC_PLAINTEXT, value: "true"} # the addresses of pods need not be private
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
