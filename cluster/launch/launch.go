@@ -14,6 +14,7 @@ var (
 	ErrLeft           = membership.ErrLeft
 	ErrReplaced       = membership.ErrReplaced
 	ErrStaleDirectory = membership.ErrStaleDirectory
+	ErrTwin           = membership.ErrTwin
 )
 
 // CheckRestart returns an error if the data directory belongs to another node or region, or if resp.users_file has a

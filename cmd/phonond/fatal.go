@@ -85,7 +85,7 @@ const exitPermanent = 78
 // upgrade. Errors of the disk are not among them, nor are other rejections by peers, which end when the peer is
 // corrected.
 var permanentErrors = []error{
-	launch.ErrLeft, launch.ErrReplaced, launch.ErrStaleDirectory, launch.ErrHeld, fsm.ErrDiverged,
+	launch.ErrLeft, launch.ErrReplaced, launch.ErrStaleDirectory, launch.ErrTwin, launch.ErrHeld, fsm.ErrDiverged,
 }
 
 // exitCode returns the exit code of a node that stops because of err. In doubt it is 1, because a needless restart

@@ -15,7 +15,7 @@ import (
 func TestOnlyPermanentErrorsPreventRestart(t *testing.T) {
 	for err, want := range map[error]int{
 		launch.ErrLeft: 78, launch.ErrReplaced: 78, launch.ErrStaleDirectory: 78, fsm.ErrDiverged: 78,
-		launch.ErrHeld: 78, oplog.ErrEntry: 1, syscall.EIO: 1, syscall.ENOSPC: 1, syscall.EADDRNOTAVAIL: 1,
+		launch.ErrHeld: 78, launch.ErrTwin: 78, oplog.ErrEntry: 1, syscall.EIO: 1, syscall.ENOSPC: 1, syscall.EADDRNOTAVAIL: 1,
 	} {
 		if got := exitCode(fmt.Errorf("group east: %w", err)); got != want {
 			t.Errorf("%v: exit code %d, want %d", err, got, want)

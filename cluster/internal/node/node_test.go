@@ -1,10 +1,13 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
 	"testing"
 
 	"phonond/cluster/config"
+	"phonond/cluster/internal/control/membership"
+	"phonond/cluster/internal/peer/gossip"
 	"phonond/fsm/system"
 )
 
@@ -33,6 +36,21 @@ func TestClientCADisablesProtectedMode(t *testing.T) {
 		conf.RESP.TLS.ClientCA = ca
 		if got := respSettings(conf, slog.New(slog.DiscardHandler)).Protected; got != protected {
 			t.Errorf("resp.tls.client_ca %q: protected mode = %v, want %v", ca, got, protected)
+		}
+	}
+}
+
+func TestOnlyTheEarlierOfTwoProcessesWithOneIdentityStops(t *testing.T) {
+	for conflict, want := range map[gossip.Conflict]error{
+		{ID: "a", Incarnation: 2}: membership.ErrTwin,
+		{ID: "a", Incarnation: 1}: nil,
+		{ID: "b", Incarnation: 2}: nil,
+	} {
+		var got error
+		p := &peerPorts{cfg: &Config{Config: config.Default(), Fatal: func(err error) { got = err }}}
+		p.gossipConfig(system.Node{ID: "a", Incarnation: 2}).OnConflict(conflict)
+		if !errors.Is(got, want) {
+			t.Errorf("%+v: stops with %v, want %v", conflict, got, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 
@@ -103,7 +104,10 @@ func (p *peerPorts) gossipConfig(self system.Node) gossip.Config {
 			}
 		},
 		OnConflict: func(c gossip.Conflict) {
-			p.log.Error("two nodes use the same id", "conflict", c)
+			// The later incarnation goes on: it may be a node that has moved, whose predecessor only seems alive.
+			if c.ID == self.ID && c.Incarnation >= self.Incarnation {
+				p.cfg.Fatal(fmt.Errorf("%s and %s: %w", c.Addrs[0], c.Addrs[1], membership.ErrTwin))
+			}
 		},
 	}
 }

@@ -331,11 +331,12 @@ func TestTwoProcessesWithOneIdentityAreReported(t *testing.T) {
 				for i, node := range append(nodes, clone) {
 					node.mu.Lock()
 					bystander := i < 3
-					if bystander && len(node.conflicts) == 0 {
+					outdated := i == 3 && incarnation > 1
+					if (bystander || outdated) && len(node.conflicts) == 0 {
 						t.Errorf("node %d reported no conflict", i)
 					}
 					for _, c := range node.conflicts {
-						if c.ID != "us-2" || c.Addrs[0] == c.Addrs[1] || !slices.Contains(c.Addrs[:], nodes[3].Addr()) {
+						if c.ID != "us-2" || c.Incarnation != 1 || c.Addrs[0] == c.Addrs[1] || !slices.Contains(c.Addrs[:], nodes[3].Addr()) {
 							t.Errorf("node %d reported an unexpected conflict: %+v", i, c)
 						}
 					}

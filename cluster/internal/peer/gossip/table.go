@@ -29,6 +29,8 @@ const (
 type Conflict struct {
 	ID    string
 	Addrs [2]string // the gossip addresses of the two processes
+	// Incarnation is the lower of the two processes' incarnations.
+	Incarnation uint64
 }
 
 // table records the members that memberlist reports. memberlist calls its methods while it holds locks:
@@ -108,7 +110,7 @@ func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 	for _, m := range t.live {
 		best := t.known[m.ID].Member
 		if _, alive := t.live[best.name()]; alive && best.Incarnation > m.Incarnation {
-			t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{best.GossipAddr, m.GossipAddr}}, now)
+			t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{best.GossipAddr, m.GossipAddr}, Incarnation: m.Incarnation}, now)
 		}
 	}
 	var lasting []Conflict
@@ -192,7 +194,7 @@ func (t *table) NotifyConflict(existing, other *memberlist.Node) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{existing.Address(), other.Address()}}, time.Now())
+	t.noteConflict(Conflict{ID: m.ID, Addrs: [2]string{existing.Address(), other.Address()}, Incarnation: m.Incarnation}, time.Now())
 }
 
 // NodeMeta returns this node's metadata, whose size encodeMeta has already checked.
