@@ -127,6 +127,26 @@ func (m *machine) NextDeadline() int64 {
 	return expiry.Earliest(expiry.Earliest(key.At, grant.At), at)
 }
 
+func (m *machine) Overdue(calls []command.Call, clock int64) bool {
+	if next := m.NextDeadline(); next == 0 || next >= clock {
+		return false
+	}
+	var buf [8][]byte
+	for _, c := range calls {
+		if spec := c.Spec; spec.Patterns != nil && !spec.Has(command.EveryKey) && len(spec.Patterns(c.Args)) > 0 {
+			return true
+		}
+		v := view{untracked: m, db: c.DB}
+		keys, _ := c.Spec.Keys(buf[:0], c.Args)
+		for _, key := range keys {
+			if e := v.find(key); e != nil && e.expiry() != 0 && m.instant().ClockOf(e.expiry()) < clock {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // expireKey deletes an expired key.
 func (m *machine) expireKey(db int, key string) {
 	d := &m.ks[db]

@@ -36,16 +36,21 @@ func (l *localReader) Read(calls []command.Call, claim replybudget.Claim) (repli
 
 // ReadAt executes read-only calls on this replica's state, and returns that state's log index. It returns 0 if
 // the state is unloaded, from another epoch, older than the given index or below [feature.Lowest], does not own the
-// keys, or is restoring them. The replies are those of [fsm.Keys.ReadAll].
+// keys, is restoring them, or has yet to expire one. The replies are those of [fsm.Keys.ReadAll].
 func (g *Group) ReadAt(
 	epoch, least uint64, calls []command.Call, claim replybudget.Claim,
 ) (replies []resp.Value, index uint64) {
 	if g.state.Unloaded() {
 		return nil, 0
 	}
+	var now int64
+	next := g.state.NextDeadline()
+	if next != 0 {
+		now = g.Now()
+	}
 	g.state.ReadFrom(calls, func(m fsm.State) {
 		stale := m.Epoch() != epoch || m.Index() < least || m.Level() < feature.Lowest
-		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) {
+		if stale || m.Misrouted(calls) != nil || m.Fenced(calls...) || next < now && m.Overdue(calls, now) {
 			return
 		}
 		replies = m.ReadAll(calls, claim)

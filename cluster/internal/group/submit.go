@@ -116,14 +116,15 @@ func (g *Group) submitWrite(r *groupapi.Request, clock bool, done func(answer.An
 }
 
 // noOpReplies returns the replies to calls if none of them would change the state. ok is false otherwise, or if
-// there are no calls. It is also false if the replies are large, so that the limits on logged requests apply.
+// there are no calls. It is also false if the replies are large, so that the limits on logged requests apply, and
+// if a key must expire first.
 func (g *Group) noOpReplies(calls []command.Call) (replies []resp.Value, ok bool) {
 	m := g.state.RLock()
 	defer g.state.RUnlock()
 
 	const perCall = 512 // bytes; enough for a refused lock, or any error
 	replies = m.NoOps(calls, g.cfg.Limits.InlineReply+perCall*int64(len(calls)))
-	if replies == nil {
+	if replies == nil || g.reader.Overdue(m, calls) {
 		return nil, false
 	}
 	return g.lead.ExactTimes(calls, replies, false), true

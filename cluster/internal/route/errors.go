@@ -138,7 +138,7 @@ func noSpaceReply(name string, why *groupapi.NoSpaceError) resp.Value {
 	state := "nearly full"
 	takes := "it accepts only commands that need no space"
 	if why.Level == status.SpaceFull {
-		state, takes = "full", "it serves only reads"
+		state, takes = "full", "it serves only reads of keys that are not due to expire"
 	}
 	return resp.Err(fmt.Sprintf("MISCONF the disks of group %s are %s: %s; %s until space is freed, this request was not applied",
 		name, state, why.Where, takes))

@@ -15,6 +15,7 @@ import (
 	"phonond/cluster/status"
 	"phonond/fsm"
 	"phonond/fsm/oplog"
+	"phonond/redisproto/replybudget"
 	"phonond/redisproto/resp"
 )
 
@@ -69,7 +70,7 @@ func TestLowDiskSpaceRejectsOnlyWritesThatAddData(t *testing.T) {
 	}, "n1", "n2", "n3")
 }
 
-// On full disks, reads work but nothing is written, so expired keys stay until space is freed.
+// On full disks, reads work but nothing is written, so expired keys cannot be read until space is freed.
 func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 	grouptest.Run(t, func(r *grouptest.Harness) {
 		s := grouptest.WithSpace(r)
@@ -77,6 +78,9 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		n := r.Leader()
 		n.Must("SET", "k", "v")
 		n.Must("SET", "short", "v", "PX", "5000")
+		n.Must("XADD", "stream", "1", "f", "v")
+		n.Must("PEXPIRE", "stream", "5000")
+		n.RegisterWaitProposer()
 		r.AwaitConvergence()
 		s.All(status.SpaceFull)
 		had, _ := r.Disks[n.Node].LastIndex()
@@ -85,9 +89,18 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 			wantNoSpace(t, err, status.SpaceFull)
 		}
 		time.Sleep(time.Minute)
-		for _, key := range []string{"k", "short"} {
-			if v, err := n.Get(key); err != nil || v.Str != "v" {
-				t.Errorf("GET %s = %+v, %v; want v", key, v, err)
+		if v, err := n.Get("k"); err != nil || v.Str != "v" {
+			t.Errorf("GET k = %+v, %v; want v", v, err)
+		}
+		_, err := n.Get("short")
+		wantNoSpace(t, err, status.SpaceFull)
+		_, err = n.Do("SET", "short", "w", "NX", "GET")
+		wantNoSpace(t, err, status.SpaceFull)
+		wantNoSpace(t, n.QueryAll(grouptest.Call("SORT_RO", "list", "GET", "s*")).Err, status.SpaceFull)
+		n.WaitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "stream", "0").Want(t, err.Error())
+		for key, want := range map[string]bool{"k": true, "short": false} {
+			if _, index := n.ReadAt(n.Machine().Epoch(), 0, grouptest.OneCall("GET", key), replybudget.Claim{}); (index > 0) != want {
+				t.Errorf("a stale read of %s is served: %t, want %t", key, !want, want)
 			}
 		}
 		wantNoSpace(t, n.QueryAll(grouptest.Call("TIME")).Err, status.SpaceFull)

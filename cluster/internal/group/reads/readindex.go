@@ -11,6 +11,8 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/leadership"
 	"phonond/cluster/internal/group/pacer"
+	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // ReadIndex calls done once this replica has applied every write that was acknowledged before the call, so that
@@ -25,7 +27,7 @@ import (
 //   - if clock is true, meaning that the reply depends on the time;
 //   - if the round fails or times out, or Peers is nil.
 //
-// While the disks are full, no entries are written: expired keys stay visible, and time-dependent reads are
+// While the disks are full, no entries are written: expired keys stay in the state, and time-dependent reads are
 // rejected.
 func (r *Reader) ReadIndex(clock bool, done func(error)) {
 	switch lead := r.cfg.Lead.Current(); {
@@ -54,6 +56,12 @@ func (r *Reader) fallBackToLog(done func(error)) {
 // mustExpireFirst reports whether a key is due to expire, and an entry can be written to do that.
 func (r *Reader) mustExpireFirst(lead *leadership.Period) bool {
 	return isOverdue(r.cfg.State.NextDeadline(), lead) && r.cfg.Admission.DisksFull() == nil
+}
+
+// Overdue reports whether calls would read a key of m that is due to expire.
+func (r *Reader) Overdue(m fsm.State, calls []command.Call) bool {
+	lead := r.cfg.Lead.Current()
+	return lead != nil && isOverdue(r.cfg.State.NextDeadline(), lead) && m.Overdue(calls, lead.Now())
 }
 
 // isOverdue reports whether the cluster clock has passed a deadline, which is 0 if there is none.

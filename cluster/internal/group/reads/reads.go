@@ -68,6 +68,10 @@ type confirmedRead struct {
 	lead  *leadership.Period // the leadership whose lease must outlast the read; nil if a ReadIndex round confirmed it
 	clock bool               // whether the replies depend on the current time
 	done  func(groupapi.Result)
+
+	// full is set if keys were due to expire at the cluster clock began, but the disks were too full for that.
+	full  error
+	began int64
 }
 
 // Begin calls done with a deferred read once read-only calls can be served linearizably. Without a valid lease it
@@ -81,6 +85,9 @@ func (r *Reader) Begin(clock bool, done func(groupapi.Result)) {
 		read.lead = lead
 		r.cfg.State.WhenApplied(r.cfg.Raft.CommitIndex(), read.confirmed)
 		return
+	}
+	if lead != nil && isOverdue(next, lead) {
+		read.full, read.began = r.cfg.Admission.DisksFull(), lead.Now()
 	}
 	r.ReadIndex(clock, read.confirmed)
 }
@@ -96,6 +103,9 @@ func (r *confirmedRead) confirmed(err error) {
 // Read executes read-only calls. It fails with ErrNotLeader if the lease has expired, because a new leader may
 // have changed the state.
 func (r *confirmedRead) Read(calls []command.Call, claim replybudget.Claim) ([]resp.Value, error) {
+	if r.full != nil && r.overdue(calls) {
+		return nil, r.full // a nil reply would reveal an expiry that a restart could undo
+	}
 	replies := r.cfg.Local.Read(calls, claim)
 	if r.lead != nil && !r.cfg.Lease.Valid(r.lead) {
 		claim.Hold.Refund(resp.Memory(replies))
@@ -108,4 +118,10 @@ func (r *confirmedRead) Read(calls []command.Call, claim replybudget.Claim) ([]r
 		replies = r.cfg.Lead.ExactTimes(calls, replies, false)
 	}
 	return answer.Confirm(nil).Replies(replies...).Unpack()
+}
+
+func (r *confirmedRead) overdue(calls []command.Call) bool {
+	m := r.cfg.State.RLock()
+	defer r.cfg.State.RUnlock()
+	return m.Overdue(calls, r.began)
 }

@@ -8,12 +8,14 @@ import (
 	"phonond/cluster/internal/group/groupapi"
 	"phonond/cluster/internal/group/leadertest"
 	"phonond/fsm"
+	"phonond/redisproto/command"
 )
 
 // fixedReader ends every ReadIndex round with err.
 type fixedReader struct{ err error }
 
 func (r fixedReader) Confirm(_ bool, done func(answer.Confirmation)) { done(answer.Confirm(r.err)) }
+func (fixedReader) Overdue(fsm.State, []command.Call) bool           { return false }
 
 func TestCallIsRejectedOnlyOnceNoEntryCanServeIt(t *testing.T) {
 	for _, tt := range []struct {

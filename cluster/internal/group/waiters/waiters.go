@@ -46,6 +46,7 @@ type Queue interface {
 // Reader confirms that the applied state is recent enough for a linearizable read: see package reads.
 type Reader interface {
 	Confirm(clock bool, done func(answer.Confirmation))
+	Overdue(m fsm.State, calls []command.Call) bool
 }
 
 // Config holds the limit of a [Service], and the parts of a group that it uses.

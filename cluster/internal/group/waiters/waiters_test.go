@@ -62,6 +62,7 @@ func newRig() *rig {
 }
 
 func (r *rig) Confirm(_ bool, done func(answer.Confirmation)) { done(answer.Confirm(nil)) }
+func (*rig) Overdue(fsm.State, []command.Call) bool           { return false }
 
 func (r *rig) RequestEntry(bool) {}
 

@@ -44,12 +44,15 @@ func (s *Service) waitToRead(wait *attempt) {
 // readBlocking answers a blocking call from a confirmed state. arrive is true for a newly arrived call. Only then does
 // XREAD fail on a key of the wrong type; a call that is already waiting goes on waiting.
 func (s *Service) readBlocking(c answer.Confirmation, call *fsm.BlockingCall, arrive bool) answer.Answer {
+	full := s.cfg.Admission.DisksFull()
 	m := s.cfg.State.RLock()
 	defer s.cfg.State.RUnlock()
 	reply, ready := m.ReadNow(call, arrive, s.cfg.InlineReply)
 	switch {
 	case !ready:
 		return c.Blocked()
+	case full != nil && s.cfg.Reader.Overdue(m, []command.Call{call.Call}):
+		return c.Reject(full)
 	case reply.Kind == resp.None:
 		read, _ := m.XReadCall(call, arrive)
 		return c.Defer(&largeRead{state: s.cfg.State, call: read})
