@@ -137,6 +137,7 @@
 //	                          of a table of sqlguard, its highest progress mark, and the last token when that was seen
 //	-- from version 9
 //	recovered from epoch uv, version uv   of the state from which the group was last recovered
+//	last events    uv         the index of the last entry that had events on this replica
 //	-- all versions
 //	checksum       u64        xxHash64 of all preceding bytes; nothing may follow
 //

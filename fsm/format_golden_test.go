@@ -108,9 +108,10 @@ func undump(t testing.TB, path string) []byte {
 	return b
 }
 
-// recoveredMachine returns a machine that remembers the point of its recovery.
+// recoveredMachine returns a machine that remembers the point of its recovery, and an entry with events.
 func recoveredMachine(t *testing.T) *machine {
 	m := machineWithGuardedType(t)
 	m.BeginEpoch(Recovery{Wall: m.wall + 1000, Lossless: true})
+	m.lastEventIndex = m.index
 	return m
 }

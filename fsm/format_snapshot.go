@@ -28,7 +28,7 @@ type Snapshot interface {
 	// WriteTo writes the snapshot: header, deletion table, proposers, scripts, sessions, audit records, databases, the
 	// remaining state, and a checksum.
 	WriteTo(w io.Writer) (int64, error)
-	// Sum returns a checksum of the whole state, for comparing replicas of one release: it covers the texts of cached
+	// Sum returns a checksum of the replicated state, for comparing replicas of one release: it covers the texts of cached
 	// errors. It takes as long as writing the snapshot, unlike [Position.Digest].
 	Sum() uint64
 }
@@ -125,11 +125,14 @@ func (s *snapshot) encodeTail(e *codec.Encoder, version byte) {
 	}
 	e.Uvarint(s.m.recoveredFrom.Epoch)
 	e.Uvarint(s.m.recoveredFrom.StateVersion)
+	e.Uvarint(s.m.lastEventIndex)
 }
 
 func (s *snapshot) Sum() uint64 {
+	replicated := snapshot{s.m.capture()}
+	replicated.m.lastEventIndex = 0
 	h := xxhash.New()
-	s.WriteTo(h) // writing to a hash never fails
+	replicated.WriteTo(h) // writing to a hash never fails
 	return h.Sum64()
 }
 
@@ -245,6 +248,7 @@ func decodeTail(d *codec.Decoder, m *machine, version byte) {
 		return
 	}
 	m.recoveredFrom = RecoveryPoint{Epoch: d.Uvarint(), StateVersion: d.Uvarint()}
+	m.lastEventIndex = d.Uvarint()
 }
 
 func encodeHeader(e *codec.Encoder, m *machine, version byte) {

@@ -15,7 +15,7 @@ const (
 	snapshotAttempts  = 6 // migration attempts and watched keys
 	snapshotOwners    = 7 // the users of sessions
 	snapshotGuarded   = 8 // the types of records that sqlguard has stored, and the progress of its tables
-	snapshotRecovered = 9 // the point of the last recovery
+	snapshotRecovered = 9 // the point of the last recovery, and the last entry with events
 )
 
 // legacyOmits reports whether a version lacks the fields that the version since has added.
@@ -23,7 +23,7 @@ func legacyOmits(version, since byte) bool { return version < since }
 
 // legacySnapshotVersion returns the lowest format version that can represent the state.
 func (m *machine) legacySnapshotVersion() byte {
-	if m.recoveredFrom != (RecoveryPoint{}) {
+	if m.recoveredFrom != (RecoveryPoint{}) || m.lastEventIndex != 0 {
 		return snapshotRecovered
 	}
 	if len(m.guardedTypes)+len(m.seenTables) > 0 {

@@ -96,6 +96,7 @@ type machine struct {
 	guardedTypes    guardedTypes       // the types of records that sqlguard has stored
 	seenTables      seenTables         // how far the tables of sqlguard have got
 	recoveredFrom   RecoveryPoint      // see [Position.RecoveredFrom]
+	lastEventIndex  uint64             // see [Position.LastEventIndex]
 	journal         *journal
 	audits          []audit        // records of LOCK.FORCE, oldest first
 	migration       *migration     // state of the latest key migration; nil before the first
@@ -227,6 +228,9 @@ func (m *machine) Apply(index, term uint64, e *oplog.Entry) ([]Outcome, error) {
 		m.expireIdleProposers()
 	}
 
+	if len(m.events) > 0 && !m.legacyForgetsEvents() {
+		m.lastEventIndex = index
+	}
 	m.index = index
 	m.term = term
 	m.appendBuffers = appendBuffers{}

@@ -23,6 +23,9 @@ func (m *machine) legacyPostponesNothing() bool { return m.level < feature.Allow
 // Up to 0.7.0: a group does not remember the state from which it was recovered.
 func (m *machine) legacyForgetsRecoveryPoint() bool { return m.level < feature.RecoveryPoints }
 
+// Up to 0.7.0: a snapshot does not say whether the entries before it had events.
+func (m *machine) legacyForgetsEvents() bool { return m.level < feature.EventIndexes }
+
 // Up to 0.7.0: the digest covers all of a long string, after every change to its key.
 func (m *machine) legacyHashesWholeStrings() bool { return m.level < feature.Allowances }
 

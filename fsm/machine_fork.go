@@ -168,6 +168,7 @@ func (m *machine) clone() *machine {
 		guardedTypes:    m.guardedTypes,
 		seenTables:      m.seenTables,
 		recoveredFrom:   m.recoveredFrom,
+		lastEventIndex:  m.lastEventIndex,
 		epoch:           m.epoch,
 		counter:         m.counter,
 		version:         m.version,

@@ -89,6 +89,9 @@ type Position interface {
 	// RecoveredFrom returns the point of the group's last recovery. It is zero if there was none, or if that ran below
 	// feature level 10.
 	RecoveredFrom() RecoveryPoint
+	// LastEventIndex returns the index of the last entry that had events, or 0. It omits entries below feature level 10.
+	// Replicas can differ in it, as they can in [Config.Events].
+	LastEventIndex() uint64
 	// LastToken returns the highest fencing token so far.
 	LastToken() uint64
 	// Clock returns the cluster clock in ms.

@@ -98,6 +98,8 @@ func (m *machine) TakeEvents() []Event {
 	return events
 }
 
+func (m *machine) LastEventIndex() uint64 { return m.lastEventIndex }
+
 // eventClassOf returns the event class of commands on values of this type.
 func eventClassOf(k object.Kind) EventClass {
 	return [...]EventClass{EventString, EventList, EventSet, EventZSet, EventHash, EventStream}[k]

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -331,4 +332,22 @@ func TestChangedHookReportsWritingClient(t *testing.T) {
 	)
 	r.seq++
 	expect("a served waiter", "q by pusher", "q by waiter")
+}
+
+func TestSnapshotNamesTheLastEntryWithEvents(t *testing.T) {
+	silent, r := newHarness(t), newHarness(t).subscribe(EventString)
+	for _, each := range []*harness{silent, r} {
+		each.do("SET", "k", "1")
+		each.do("SADD", "s", "1")
+	}
+	restored, err := Restore(r.m.cfg, bytes.NewReader(snapshotBytes(t, r.m)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := restored.LastEventIndex(), r.m.index-1; got != want {
+		t.Errorf("LastEventIndex = %d, want %d", got, want)
+	}
+	if restored.Snapshot().Sum() != silent.m.Snapshot().Sum() {
+		t.Error("replicas that differ only in their events have different sums")
+	}
 }

@@ -62,6 +62,9 @@ const Proofs = Allowances
 // RecoveryPoints makes a group remember the state from which it was recovered.
 const RecoveryPoints = Allowances
 
+// EventIndexes makes a snapshot name the last entry that had events.
+const EventIndexes = Allowances
+
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
 	Deferrals: "0.7.0",

@@ -55,7 +55,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 		w.replaced()
 	}
 	if a.cfg.Outbox != nil {
-		a.cfg.Outbox.Restored(restored.Index())
+		a.cfg.Outbox.Restored(restored.Index(), restored.LastEventIndex())
 	}
 	// At least 1, because 0 means that no snapshot was restored.
 	a.stats.restored.Store(max(time.Since(start).Microseconds(), 1))

@@ -164,8 +164,9 @@ type Outbox interface {
 	Applied(Applied)
 	// AfterDelivery calls done once the subscribers have the messages so far, or soon in any case. It must not block.
 	AfterDelivery(done func())
-	// Restored is called when a snapshot has replaced the entries up to index.
-	Restored(index uint64)
+	// Restored is called when a snapshot has replaced the entries up to index. The last of them that had events is
+	// lastEvents, as far as the snapshot knows.
+	Restored(index, lastEvents uint64)
 	// Run runs for as long as the replica does.
 	Run(context.Context)
 }

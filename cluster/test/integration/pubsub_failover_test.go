@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"phonond/cluster/internal/group"
 	"phonond/cluster/test/clustertest"
 )
 
@@ -185,6 +186,52 @@ func TestNodeCatchesUpAfterAPartitionOrClosesItsSubscribers(t *testing.T) {
 			s.Close()
 		}
 	})
+}
+
+func TestLeaderFromASnapshotClosesOnlySubscribersThatMissedAMessage(t *testing.T) {
+	for _, missed := range []bool{false, true} {
+		t.Run(fmt.Sprint("missed=", missed), func(t *testing.T) {
+			t.Parallel()
+			withSetup(t, func(c *Cluster) {
+				c.Limits = func(l *group.Limits) { l.SnapshotInterval = time.Second }
+			}, func(t *testing.T, c *Cluster) {
+				writer, successor := c.Client(c.Leader("east")), followerInEast(c)
+				defer writer.Close()
+				c.WaitLevel(writer)
+				publish := func(payload string) {
+					writer.Do("EVAL", "return redis.call('publish', 'freed', ARGV[1])", "1", "lock", payload)
+					time.Sleep(time.Second)
+				}
+				s := c.Subscribe("west-1", "SUBSCRIBE", "freed")
+				defer s.Close()
+				publish("first")
+				c.Net.Isolate("west-1")
+				time.Sleep(10 * time.Second) // an open connection would deliver the message after the partition
+				if missed {
+					publish("missed")
+				}
+				writer.run("SET other 1")
+				time.Sleep(2 * time.Second) // for a snapshot
+				c.Stop(successor)
+				c.Start(successor)
+				c.WaitReady(successor)
+				c.Transfer("east", successor)
+				time.Sleep(time.Second) // a deposed leader sends until it has applied an entry of its successor
+				c.Net.HealAll()
+				time.Sleep(10 * time.Second)
+
+				if n := writer.Do("PUBSUB", "NUMSUB", "freed").Elems[1].Int; (n == 0) != missed {
+					t.Errorf("%d subscribers remain", n)
+				}
+				publish("last")
+				if missed {
+					wantMessages(t, s, "freed first")
+				} else {
+					wantMessages(t, s, "freed first", "freed last")
+				}
+			}, Region{"east", 3}, Region{"west", 1})
+		})
+	}
 }
 
 func TestReplayedLogYieldsNoEventsFromBeforeTheyWereEnabled(t *testing.T) {

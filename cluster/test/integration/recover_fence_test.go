@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -38,10 +40,6 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
 		west.MustDo("CONFIG", "SET", "notify-keyspace-events", "E$")
-		messages := c.Subscribe("west-1", "SUBSCRIBE", "written")
-		events := c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
-		defer messages.Close()
-		defer events.Close()
 		tracking, east := c.Client("west-1"), c.Client("east-1")
 		defer tracking.Close()
 		defer east.Close()
@@ -61,6 +59,10 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 		}
 
 		split()
+		messages := c.Subscribe("west-1", "SUBSCRIBE", "written")
+		events := c.Subscribe("west-2", "SUBSCRIBE", "__keyevent@0__:set")
+		defer messages.Close()
+		defer events.Close()
 		if v := write("key:lost"); v.IsError() {
 			t.Fatalf("EVAL on the replaced leader = %+v, want it to succeed", v)
 		}
@@ -88,8 +90,24 @@ func TestRecoveredNodesIgnoreNotificationsOfReplacedLeader(t *testing.T) {
 	})
 }
 
-// A message from the west proves that east-1 has heard from a node that knows of the recovery. From then on, it
-// must serve only the recovered state.
+func TestRecoveryClosesSubscribers(t *testing.T) {
+	t.Parallel()
+	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
+		s := c.Subscribe("west-2", "SUBSCRIBE", "written")
+		defer s.Close()
+		west.MustDo("EVAL", "return redis.call('PUBLISH', 'written', 'first')", "1", "k")
+		c.Wait("the message", func() bool { return len(s.Got()) > 0 })
+		split()
+		local := c.Client("west-2")
+		defer local.Close()
+		c.Wait("the subscriber to be closed", func() bool {
+			return strings.Contains(local.Do("INFO", "stats").Str, "pubsub_channels:0\r")
+		})
+	})
+}
+
+// A message from the west, or the end of the subscription, proves that east-1 has heard from a node that knows of the
+// recovery. From then on, it must serve only the recovered state.
 func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
@@ -105,7 +123,7 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 		defer repeat(5*time.Millisecond, func() { publisher.Do("PUBLISH", "contact", "hello") })()
 		c.Net.HealAll()
 		listener.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := listener.Next(); err != nil {
+		if _, err := listener.Next(); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal(err)
 		}
 		var v resp.Value
@@ -127,13 +145,14 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 func TestRecoveredNodesIgnoreMessagesOfLostTransactions(t *testing.T) {
 	t.Parallel()
 	withSplitBrain(t, func(t *testing.T, c *Cluster, west *Client, split func()) {
-		messages, east := c.Subscribe("west-1", "SUBSCRIBE", "written"), c.Client("east-1")
-		defer messages.Close()
+		east := c.Client("east-1")
 		defer east.Close()
 		write := func(key string) {
 			east.TryPipeline([][]string{{"MULTI"}, {"PUBLISH", "written", key}, {"SET", key, "1"}, {"EXEC"}})
 		}
 		split()
+		messages := c.Subscribe("west-1", "SUBSCRIBE", "written")
+		defer messages.Close()
 		stop := repeat(5*time.Millisecond, func() { write(fmt.Sprint("key:", time.Now().UnixMilli())) })
 		time.Sleep(2 * time.Second) // messages queue up for the west
 		c.Net.HealAll()

@@ -132,7 +132,7 @@ func (o *observedOutbox) Applied(e group.Applied) {
 	o.Outbox.Applied(e)
 }
 
-func (o *observedOutbox) Restored(index uint64) {
+func (o *observedOutbox) Restored(index, lastEvents uint64) {
 	o.history.Forgot(o.replica)
-	o.Outbox.Restored(index)
+	o.Outbox.Restored(index, lastEvents)
 }

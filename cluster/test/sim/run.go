@@ -199,7 +199,7 @@ func newRun(t *testing.T, o Options, p plan) *run {
 	}
 	r.nemesis, r.suite, r.witness = newNemesis(r), r.newSuite(), r.newWitness()
 	r.aggregates = aggregation.New(r.monitor.now, r.monitor.violation)
-	r.messages = &messages.History{Now: r.monitor.now, Violation: r.monitor.violation}
+	r.messages = &messages.History{Now: r.monitor.now, Violation: r.monitor.violation, OldSnapshots: r.has("upgrade-hold")}
 	return r
 }
 

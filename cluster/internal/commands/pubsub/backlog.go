@@ -34,8 +34,7 @@ type entry struct {
 type backlog struct {
 	entries []*entry
 	size    int
-	floor   uint64        // the events up to this index are gone
-	trimmed uint64        // the last entry that trim has dropped; unlike a snapshot, it is known to have had events
+	floor   uint64        // the last entry whose events are gone
 	clock   time.Duration // the sum of the pauses between entries
 	addedAt time.Duration
 }
@@ -66,7 +65,7 @@ func (b *backlog) trim(sent, delivered position) (dropped int) {
 		b.entries[0] = nil
 		b.entries = b.entries[1:]
 		b.size -= oldest.size
-		b.floor, b.trimmed = oldest.index, oldest.index
+		b.floor = oldest.index
 	}
 	return dropped
 }

@@ -181,35 +181,27 @@ func TestMessageThatIsBeingFilteredIsNotYetDelivered(t *testing.T) {
 	}
 }
 
-func TestGapWithinAnEntryIsCounted(t *testing.T) {
-	for at, want := range map[position]int64{endOf(0): 1, {index: 1, part: 3}: 1, endOf(1): 0} {
-		o, d := withBacklog(at)
-		for range o.batches(o.term, &d.passed, position{}) {
-			continue
-		}
-		if got := o.broker.MessagesLost(); got != want {
-			t.Errorf("from %v: %d gaps, want %d", at, got, want)
-		}
-	}
-}
-
-func TestOnlyACertainGapIsAnnounced(t *testing.T) {
-	for _, tt := range []struct {
-		name    string
-		at      position
-		trimmed uint64
-		want    bool
-	}{
-		{"before a dropped entry", endOf(0), 1, true},
-		{"within a dropped entry", position{index: 1, part: 3}, 1, true},
-		{"after a dropped entry", endOf(1), 1, false},
-		{"before a snapshot", endOf(0), 0, false},
-	} {
-		o, d := withBacklog(tt.at)
-		o.backlog.trimmed = tt.trimmed
-		for _, parts := range o.batches(o.term, &d.passed, position{}) {
-			if got := parts[0].part == gapPart; got != tt.want {
-				t.Errorf("%s: announced = %v, want %v", tt.name, got, tt.want)
+func TestGapIsAnnouncedAndCountedOnce(t *testing.T) {
+	for at, want := range map[position]int{endOf(0): 1, {index: 1, part: 3}: 1, endOf(1): 0} {
+		for _, follows := range []string{"a message", "a watermark", "nothing"} {
+			o, d := withBacklog(at)
+			var upTo position
+			if follows != "a message" {
+				o.backlog.entries = nil
+			}
+			if follows == "a watermark" {
+				upTo = endOf(2)
+			}
+			gaps := 0
+			for range 2 {
+				for _, parts := range o.batches(o.term, &d.passed, upTo) {
+					if parts[0].part == gapPart {
+						gaps++
+					}
+				}
+			}
+			if counted := o.broker.MessagesLost(); gaps != want || counted != int64(want) {
+				t.Errorf("from %v, before %s: %d gaps announced and %d counted, want %d", at, follows, gaps, counted, want)
 			}
 		}
 	}

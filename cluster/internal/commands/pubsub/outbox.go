@@ -124,10 +124,10 @@ func (o *Outbox) trim() {
 }
 
 // Restored implements [group.Outbox].
-func (o *Outbox) Restored(index uint64) {
+func (o *Outbox) Restored(index, lastEvents uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.backlog, o.term = backlog{floor: index}, nil
+	o.backlog, o.applied, o.term = backlog{floor: lastEvents}, index, nil
 }
 
 // Run implements [group.Outbox].
@@ -199,25 +199,26 @@ func (o *Outbox) flush() (again bool) {
 }
 
 // batches yields the messages beyond *at, a broadcast at a time, each with the position before it. It advances *at only
-// once the caller has handled a batch, so a break leaves that for the next call. It ends with a watermark if *at is then
-// still before upTo. It needs o.sending.
+// once the caller has handled a batch, so a break leaves that for the next call. It begins with a gap if events beyond
+// *at are gone, and ends with a watermark if *at is then still before upTo. It needs o.sending.
 func (o *Outbox) batches(t *term, at *position, upTo position) iter.Seq2[position, []part] {
 	return func(yield func(position, []part) bool) {
 		// Later entries are left to the next call, so that the other nodes get their turn.
 		for end := o.end(); end.after(*at); {
 			o.mu.Lock()
 			after, entries, floor, current := *at, o.backlog.after(*at), o.backlog.floor, o.term == t
-			missed := position{index: o.backlog.trimmed, part: gapPart}
 			o.mu.Unlock()
 			parts := partsAfter(entries, after)
-			gap := len(parts) > 0 && endOf(floor).after(after)
-			switch {
-			case !current, len(parts) == 0 && !upTo.after(after):
-				return
-			case len(parts) == 0:
+			if len(parts) == 0 && upTo.after(after) {
 				parts = []part{{position: upTo}}
-			case missed.index > 0 && missed.after(after):
+			}
+			missed := position{index: floor, part: gapPart}
+			gap := floor > 0 && missed.after(after)
+			if gap {
 				parts = slices.Insert(parts, 0, part{position: missed})
+			}
+			if !current || len(parts) == 0 {
+				return
 			}
 			if !yield(after, parts) {
 				return

@@ -60,6 +60,9 @@ func (b *Broker) deliver(s stream) position {
 		return s.after
 	}
 	at, known := b.cursors.byGroup[s.origin.Group]
+	if known && b.cfg.Peers.Replaced(at.from) { // the cursor cannot be compared with the new log
+		b.closeSubscribers("the group " + s.origin.Group + " was recovered, and this node may have missed messages")
+	}
 	if !known || b.superseded(at.from) {
 		at = cursor{position: s.after, from: s.origin}
 	}

@@ -21,7 +21,7 @@ func (f LeadersEvents) Applied(e group.Applied) {
 func (LeadersEvents) AfterDelivery(done func()) { done() }
 
 // Restored implements [group.Outbox].
-func (LeadersEvents) Restored(uint64) {}
+func (LeadersEvents) Restored(_, _ uint64) {}
 
 // Run implements [group.Outbox].
 func (LeadersEvents) Run(context.Context) {}

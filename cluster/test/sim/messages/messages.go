@@ -14,6 +14,8 @@ import (
 type History struct {
 	Now       func() time.Duration
 	Violation func(format string, args ...any)
+	// OldSnapshots is set if snapshots may be from below feature level 10. A leader cannot tell a gap before those.
+	OldSnapshots bool
 
 	mu          sync.Mutex
 	writes      []write // by id
@@ -158,10 +160,10 @@ func (h *History) owed(s *Subscriber, w write) bool {
 	if later >= 0 && !overlaps(h.unordered, period{from: w.from, until: s.arrived[s.order[later]]}) {
 		underway.until = s.arrived[s.order[later]]
 	}
-	forgotten := slices.ContainsFunc(h.handovers, func(p period) bool {
+	hasCursor := len(s.order) > 0 && s.arrived[s.order[0]] < w.from // its node has heard from a leader
+	forgotten := (h.OldSnapshots || !hasCursor) && slices.ContainsFunc(h.handovers, func(p period) bool {
 		return underway.from <= p.from && p.until <= underway.until
 	})
-	hasCursor := len(s.order) > 0 && s.arrived[s.order[0]] < w.from // its node has heard from a leader
 	outlasted := overlaps(h.disrupted, underway) && (underway.until-underway.from > retention || !hasCursor)
 	return s.until >= underway.until && !forgotten && !outlasted && !overlaps(h.excused, underway)
 }
