@@ -61,12 +61,11 @@ func aggGuardCmd(t *txn, args [][]byte) resp.Value {
 		}
 		return verdict
 	}
-	if learns && q.own != nil {
-		if errReply := t.recoverDeferred(q.aggregator, q.own, q.guard); errReply.IsError() {
+	if learns {
+		if errReply := t.findDeferred(q.aggregator, q.own, q.guard); errReply.IsError() {
 			return errReply
 		}
-	}
-	if learns {
+		t.adoptFound(q.aggregator, t.foundRows(q.aggregator, 0), q.guard)
 		t.learnFingerprints(&q)
 	}
 	if q.claimed == nil || verdict.Str != verdictStore {
@@ -256,7 +255,9 @@ func (t *txn) storeReply(q *bindingCheck) resp.Value {
 	b := q.next
 	b.Fence = t.fence(q.aggregator)
 	b.Fields = q.fields // recovered rows may have added some
-	b.Deferred = t.deferrals(q.aggregator, q.claimed.generation, func(to uint64) bool { return to > q.claimed.generation })
+	stored := q.claimed.generation
+	b.Deferred = t.deferrals(q.aggregator, ledgerPart, stored, func(to uint64) bool { return to > stored })
+	b.Deferred = append(b.Deferred, t.foundRows(q.aggregator, stored)...)
 	slices.SortFunc(b.Deferred, func(x, y aggregate.Deferral) int { return strings.Compare(deferralName(x), deferralName(y)) })
 	positions := url.Values{}
 	for name, s := range b.Sources {

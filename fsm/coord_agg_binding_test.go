@@ -619,6 +619,30 @@ func TestDeferredRowsSurviveWhateverTheStoredRowsSurvive(t *testing.T) {
 	}
 }
 
+// The side that was given up goes on until the recovered one has stored its unconfirmed generation.
+func TestDeferredRowCountsOnceDespiteSplitBrain(t *testing.T) {
+	for _, mendedMeanwhile := range []bool{false, true} {
+		old := newBoundWorker(t)
+		old.db.deferred = "late"
+		old.readLog("a", "late")
+		recovered := old.backup()("a")
+		recovered.cluster = old.cluster
+		old.attempt()
+		if verdict := recovered.attempt(); verdict.Str != verdictStored {
+			t.Fatalf("the recovered side's first verdict is %s, want %s", show(verdict), verdictStored)
+		}
+		if mendedMeanwhile {
+			old.db.deferred = ""
+		}
+		old.idle(maxBackoff)
+		if verdict := old.attempt(); verdict.Str != verdictStore {
+			t.Fatalf("the old side's verdict is %s, want %s", show(verdict), verdictStore)
+		}
+		old.db.deferred = ""
+		recovered.wantStored("a=1", "late=1")
+	}
+}
+
 func TestDeferredRowsSurviveAReplayAndARebuiltCluster(t *testing.T) {
 	for _, rebuilt := range []bool{false, true} {
 		w := newBoundWorker(t)

@@ -56,7 +56,7 @@ func TestDeferredRowBringsBackNoOlderLastValue(t *testing.T) {
 		v := &view{untracked: r.m}
 		a := v.head("views")
 		var got []string
-		for _, d := range v.deferrals(a, 0, func(uint64) bool { return true }) {
+		for _, d := range v.deferrals(a, ledgerPart, 0, func(uint64) bool { return true }) {
 			got = append(got, d.Key+" "+strings.Join(a.fields.Values(d.Row), " "))
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {

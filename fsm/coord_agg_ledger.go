@@ -19,6 +19,10 @@ import (
 //
 // The ledger is a hash from the [deferralName] of each to the list (to, row). Its field "" holds the size of those that
 // the next binding has.
+//
+// After a recovery, the replicas that were given up may go on storing, or deferring, the rows that the binding has. Only
+// the unconfirmed generation stops them. Until that is stored, such rows stay apart in the [foundPart], which has the
+// ledger's form, and each look at the binding replaces them.
 
 // maxDeferredBytes keeps a binding below the size of a statement that MariaDB accepts by default, and of an argument.
 const maxDeferredBytes = 8 << 20
@@ -37,11 +41,11 @@ func decodeDeferral(name, value string) aggregate.Deferral {
 // deferralSize is about what a row adds to a binding, with its two generations.
 func deferralSize(d aggregate.Deferral) int { return len(d.Key) + len(d.Row) + 40 }
 
-// deferrals returns the ledger's rows that have moved to one of the selected generations, without the values that the
-// given one supersedes when it is stored.
-func (v *view) deferrals(a *aggregator, stored uint64, selected func(to uint64) bool) (list []aggregate.Deferral) {
+// deferrals returns a part's rows that have moved to one of the selected generations, without the values that the given
+// one supersedes when it is stored.
+func (v *view) deferrals(a *aggregator, part string, stored uint64, selected func(to uint64) bool) (list []aggregate.Deferral) {
 	newer := []completion{{generation: stored}}
-	for name, value := range v.hash(a.part(ledgerPart)).Each {
+	for name, value := range v.hash(a.part(part)).Each {
 		if d := decodeDeferral(name, value); name != "" && selected(d.To) {
 			d.Row = aggregate.Join(v.withoutSuperseded(a, newer, []byte(d.Key), d.Row)...)
 			list = append(list, d)
@@ -50,9 +54,9 @@ func (v *view) deferrals(a *aggregator, stored uint64, selected func(to uint64) 
 	return list
 }
 
-// recordDeferrals adds rows to the ledger, and returns the size of those that the next binding has.
-func (t *txn) recordDeferrals(r resource, list []aggregate.Deferral) (size int) {
-	t.editHash(r.part(ledgerPart), func(h object.Hash) {
+// recordDeferrals adds rows to a part, and returns the size of those that the next binding has.
+func (t *txn) recordDeferrals(r resource, part string, list []aggregate.Deferral) (size int) {
+	t.editHash(r.part(part), func(h object.Hash) {
 		text, _ := h.Get(nil)
 		size, _ = strconv.Atoi(text)
 		for _, d := range list {
@@ -70,12 +74,12 @@ func (t *txn) pruneLedger(a *aggregator, removed uint64) {
 	if t.legacyUnbound() || !t.hasPart(a.resource, ledgerPart) {
 		return
 	}
-	left := t.deferrals(a, removed, func(to uint64) bool { return to != removed })
+	left := t.deferrals(a, ledgerPart, removed, func(to uint64) bool { return to != removed })
 	t.delete(a.part(ledgerPart))
 	if len(left) == 0 {
 		return
 	}
-	size := t.recordDeferrals(a.resource, left)
+	size := t.recordDeferrals(a.resource, ledgerPart, left)
 	next := a.generation
 	t.eachGeneration(t.hash(a.completions()), func(generation uint64, _ string) bool {
 		if generation != removed {
@@ -91,8 +95,13 @@ func (t *txn) pruneLedger(a *aggregator, removed uint64) {
 	t.editHash(a.part(ledgerPart), func(h object.Hash) { h.Set("", strconv.Itoa(size)) })
 }
 
-// recoverDeferred adds those of a binding's deferred rows that neither the table nor the cluster has.
-func (t *txn) recoverDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (errReply resp.Value) {
+// findDeferred replaces the [foundPart] with those of a binding's deferred rows that neither the table nor the cluster
+// has. b may be nil.
+func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (errReply resp.Value) {
+	t.delete(a.part(foundPart))
+	if b == nil {
+		return errReply
+	}
 	var lost []aggregate.Deferral
 	for _, d := range b.Deferred {
 		value, known := t.hash(a.part(ledgerPart)).Get([]byte(deferralName(d)))
@@ -114,26 +123,43 @@ func (t *txn) recoverDeferred(a *aggregator, b *aggregate.Binding, guard uint64)
 	for i, f := range b.Fields {
 		columns[i] = a.fields.Index(f.Name)
 	}
-
-	// The newest go first, so that their values for the operator last supersede the others.
-	slices.SortStableFunc(lost, func(x, y aggregate.Deferral) int { return cmp.Compare(y.From, x.From) })
-	for len(lost) > 0 {
-		n := slices.IndexFunc(lost, func(d aggregate.Deferral) bool { return d.From != lost[0].From })
-		if n < 0 {
-			n = len(lost)
+	for i, d := range lost {
+		values := a.fields.Values("")
+		for j, value := range b.Fields.Values(d.Row) {
+			values[columns[j]] = value
 		}
-		for i, d := range lost[:n] {
-			values := a.fields.Values("")
-			for j, value := range b.Fields.Values(d.Row) {
-				values[columns[j]] = value
-			}
-			lost[i].Row = aggregate.Join(values...)
+		lost[i].To, lost[i].Row = a.generation, aggregate.Join(values...)
+	}
+	t.putHead(a)
+	t.recordDeferrals(a.resource, foundPart, lost)
+	return errReply
+}
+
+// foundRows returns the rows of the [foundPart], without the values that a generation supersedes when it is stored.
+func (v *view) foundRows(a *aggregator, stored uint64) []aggregate.Deferral {
+	return v.deferrals(a, foundPart, stored, func(uint64) bool { return true })
+}
+
+// adoptFound moves the rows of the [foundPart] to the open generation, unless an unconfirmed one is queued. The database
+// has the generations up to guard.
+func (t *txn) adoptFound(a *aggregator, found []aggregate.Deferral, guard uint64) {
+	if len(found) == 0 || !t.confirmed(a.resource) {
+		return
+	}
+	t.delete(a.part(foundPart))
+	// The newest go first, so that their values for the operator last supersede the others.
+	slices.SortFunc(found, func(x, y aggregate.Deferral) int {
+		return cmp.Or(cmp.Compare(y.From, x.From), cmp.Compare(x.Key, y.Key))
+	})
+	for len(found) > 0 {
+		n := slices.IndexFunc(found, func(d aggregate.Deferral) bool { return d.From != found[0].From })
+		if n < 0 {
+			n = len(found)
 		}
 		unstored := slices.DeleteFunc(t.completions(a.resource), func(c completion) bool { return c.generation <= guard })
-		t.moveToOpen(a, lost[:n], unstored)
-		lost = lost[n:]
+		t.moveToOpen(a, found[:n], unstored)
+		found = found[n:]
 	}
-	return errReply
 }
 
 // moveToOpen adds deferred rows to the open generation. newer are the queued generations whose events are more recent.
@@ -157,7 +183,7 @@ func (t *txn) moveToOpen(a *aggregator, list []aggregate.Deferral, newer []compl
 	t.noteTypes(a, rows)
 	t.noteShapes(a, rows)
 	t.addRows(a, rows, nil)
-	if !t.legacyUnbound() && t.recordDeferrals(a.resource, list) > maxDeferredBytes {
+	if !t.legacyUnbound() && t.recordDeferrals(a.resource, ledgerPart, list) > maxDeferredBytes {
 		return errtext.TooManyDeferred(maxDeferredBytes >> 20)
 	}
 	return errReply

@@ -381,10 +381,15 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 		t.noteStored(a, c)
 	}
 	t.pruneLedger(a, c.generation)
+	var found []aggregate.Deferral
+	if !t.legacyUnbound() {
+		found = t.foundRows(a, c.generation)
+	}
 	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.deleteBoundParts(a.resource, splitsPart)
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
+	t.adoptFound(a, found, c.generation)
 	t.requeueDeferred(a, c.job)
 	return resp.OK
 }
