@@ -61,11 +61,12 @@ func aggGuardCmd(t *txn, args [][]byte) resp.Value {
 		}
 		return verdict
 	}
-	if learns {
-		if errReply := t.findDeferred(q.aggregator, q.own, q.guard); errReply.IsError() {
+	if learns && q.own != nil {
+		if errReply := t.learnDeferred(&q); errReply.IsError() {
 			return errReply
 		}
-		t.adoptFound(q.aggregator, t.foundRows(q.aggregator, 0), q.guard)
+	}
+	if learns {
 		t.learnFingerprints(&q)
 	}
 	if q.claimed == nil || verdict.Str != verdictStore {
@@ -257,7 +258,7 @@ func (t *txn) storeReply(q *bindingCheck) resp.Value {
 	b.Fields = q.fields // recovered rows may have added some
 	stored := q.claimed.generation
 	b.Deferred = t.deferrals(q.aggregator, ledgerPart, stored, func(to uint64) bool { return to > stored })
-	b.Deferred = append(b.Deferred, t.foundRows(q.aggregator, stored)...)
+	b.Deferred = append(b.Deferred, t.provisionalRows(q.aggregator, stored)...)
 	slices.SortFunc(b.Deferred, func(x, y aggregate.Deferral) int { return strings.Compare(deferralName(x), deferralName(y)) })
 	positions := url.Values{}
 	for name, s := range b.Sources {

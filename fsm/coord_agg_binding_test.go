@@ -643,6 +643,31 @@ func TestDeferredRowCountsOnceDespiteSplitBrain(t *testing.T) {
 	}
 }
 
+// A claim outlasts a recovery, although its worker's transaction may have ended long before.
+func TestRowThatTheLostSideHasStoredIsNotDeferredToo(t *testing.T) {
+	old := newBoundWorker(t)
+	old.readLog("a", "late")
+	old.idle(1000)
+	old.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	token := fmt.Sprint(old.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int)
+	recovered := old.backup()("a")
+	recovered.cluster = old.cluster
+	old.wantStored("a=1", "late=1")
+	wantReply(t, recovered.must("AGG.DEFER views "+token+" no-partition late"), resp.Int(1))
+	recovered.wantStored("a=1", "late=1")
+}
+
+func TestRowThatIsDeferredAfterARecoveryOutlastsAFailedAttempt(t *testing.T) {
+	w := newBoundWorker(t)
+	w.readLog("a", "late")
+	w = w.backup()("b")
+	w.idle(1000)
+	w.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	token := fmt.Sprint(w.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int)
+	wantReply(t, w.must("AGG.DEFER views "+token+" no-partition late"), resp.Int(1))
+	w.wantStored("a=1", "late=1")
+}
+
 func TestDeferredRowsSurviveAReplayAndARebuiltCluster(t *testing.T) {
 	for _, rebuilt := range []bool{false, true} {
 		w := newBoundWorker(t)

@@ -35,7 +35,7 @@ func aggDeferCmd(t *txn, args [][]byte) resp.Value {
 	if len(found) == 0 {
 		return resp.Int(0)
 	}
-	if errReply := t.moveToOpen(a, found, t.completions(a.resource)[1:]); errReply.IsError() {
+	if errReply := t.deferRows(a, found); errReply.IsError() {
 		return errReply
 	}
 	t.setError(&c.job, string(args[3]), "")

@@ -20,9 +20,9 @@ import (
 // The ledger is a hash from the [deferralName] of each to the list (to, row). Its field "" holds the size of those that
 // the next binding has.
 //
-// After a recovery, the replicas that were given up may go on storing, or deferring, the rows that the binding has. Only
-// the unconfirmed generation stops them. Until that is stored, such rows stay apart in the [foundPart], which has the
-// ledger's form, and each look at the binding replaces them.
+// After a recovery, the replicas that were given up may have stored the queued generations, and may go on storing, or
+// deferring, the rows that the binding has. Only the unconfirmed generation stops them. Until that is stored, rows from
+// the binding and newly deferred ones stay apart in the [provisionalPart], which has the ledger's form.
 
 // maxDeferredBytes keeps a binding below the size of a statement that MariaDB accepts by default, and of an argument.
 const maxDeferredBytes = 8 << 20
@@ -95,13 +95,22 @@ func (t *txn) pruneLedger(a *aggregator, removed uint64) {
 	t.editHash(a.part(ledgerPart), func(h object.Hash) { h.Set("", strconv.Itoa(size)) })
 }
 
-// findDeferred replaces the [foundPart] with those of a binding's deferred rows that neither the table nor the cluster
-// has. b may be nil.
-func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (errReply resp.Value) {
-	t.delete(a.part(foundPart))
-	if b == nil {
-		return errReply
+// learnDeferred takes over the deferred rows of the database's binding.
+func (t *txn) learnDeferred(q *bindingCheck) (errReply resp.Value) {
+	a := q.aggregator
+	// The binding has the last word on the generations that its guard covers, unless it may be another database's.
+	if q.own.Fence == q.guard && !q.resolved() {
+		covered := func(d aggregate.Deferral) bool { return d.From <= q.guard }
+		t.setProvisional(a, slices.DeleteFunc(t.provisionalRows(a, 0), covered))
 	}
+	if errReply = t.findDeferred(a, q.own, q.guard); !errReply.IsError() {
+		t.settleProvisional(a, t.provisionalRows(a, 0), q.guard)
+	}
+	return errReply
+}
+
+// findDeferred makes those of a binding's deferred rows provisional that neither the table nor the cluster has.
+func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (errReply resp.Value) {
 	var lost []aggregate.Deferral
 	for _, d := range b.Deferred {
 		value, known := t.hash(a.part(ledgerPart)).Get([]byte(deferralName(d)))
@@ -128,25 +137,41 @@ func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (e
 		for j, value := range b.Fields.Values(d.Row) {
 			values[columns[j]] = value
 		}
-		lost[i].To, lost[i].Row = a.generation, aggregate.Join(values...)
+		lost[i].Row = aggregate.Join(values...)
 	}
 	t.putHead(a)
-	t.recordDeferrals(a.resource, foundPart, lost)
+	t.recordDeferrals(a.resource, provisionalPart, lost)
 	return errReply
 }
 
-// foundRows returns the rows of the [foundPart], without the values that a generation supersedes when it is stored.
-func (v *view) foundRows(a *aggregator, stored uint64) []aggregate.Deferral {
-	return v.deferrals(a, foundPart, stored, func(uint64) bool { return true })
+// provisionalRows returns the rows of the [provisionalPart], without the values that a generation supersedes when it is
+// stored.
+func (v *view) provisionalRows(a *aggregator, stored uint64) []aggregate.Deferral {
+	list := v.deferrals(a, provisionalPart, stored, func(uint64) bool { return true })
+	for i := range list {
+		list[i].To = a.generation // no guard covers it
+	}
+	return list
 }
 
-// adoptFound moves the rows of the [foundPart] to the open generation, unless an unconfirmed one is queued. The database
-// has the generations up to guard.
-func (t *txn) adoptFound(a *aggregator, found []aggregate.Deferral, guard uint64) {
-	if len(found) == 0 || !t.confirmed(a.resource) {
+func (t *txn) setProvisional(a *aggregator, list []aggregate.Deferral) {
+	t.delete(a.part(provisionalPart))
+	if len(list) > 0 {
+		t.recordDeferrals(a.resource, provisionalPart, list)
+	}
+}
+
+// settleProvisional replaces the provisional rows by the given ones or, if no unconfirmed generation is queued, moves
+// those to the open generation. The database has the generations up to guard.
+func (t *txn) settleProvisional(a *aggregator, found []aggregate.Deferral, guard uint64) {
+	switch {
+	case len(found) == 0:
+		return
+	case !t.confirmed(a.resource):
+		t.setProvisional(a, found)
 		return
 	}
-	t.delete(a.part(foundPart))
+	t.setProvisional(a, nil)
 	// The newest go first, so that their values for the operator last supersede the others.
 	slices.SortFunc(found, func(x, y aggregate.Deferral) int {
 		return cmp.Or(cmp.Compare(y.From, x.From), cmp.Compare(x.Key, y.Key))
@@ -184,6 +209,17 @@ func (t *txn) moveToOpen(a *aggregator, list []aggregate.Deferral, newer []compl
 	t.noteShapes(a, rows)
 	t.addRows(a, rows, nil)
 	if !t.legacyUnbound() && t.recordDeferrals(a.resource, ledgerPart, list) > maxDeferredBytes {
+		return errtext.TooManyDeferred(maxDeferredBytes >> 20)
+	}
+	return errReply
+}
+
+// deferRows moves rows out of the oldest generation. It returns an error if they exceed [maxDeferredBytes].
+func (t *txn) deferRows(a *aggregator, list []aggregate.Deferral) (errReply resp.Value) {
+	if t.legacyUnbound() || t.confirmed(a.resource) {
+		return t.moveToOpen(a, list, t.completions(a.resource)[1:])
+	}
+	if t.recordDeferrals(a.resource, provisionalPart, list) > maxDeferredBytes {
 		return errtext.TooManyDeferred(maxDeferredBytes >> 20)
 	}
 	return errReply

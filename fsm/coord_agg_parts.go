@@ -31,7 +31,7 @@ const (
 	refusalPart      = "refusal"      // a string with a TTL: see [refusal]
 	fingerprintsPart = "fingerprints" // a hash from each source to its [aggregate.Fingerprint]
 	ledgerPart       = "ledger"       // a hash of the deferred rows: see [txn.recordDeferrals]
-	foundPart        = "found"        // a hash of the deferred rows that only the binding had: see [txn.findDeferred]
+	provisionalPart  = "provisional"  // likewise, while the aggregator is unconfirmed: see [txn.learnDeferred]
 	splitsPart       = "splits"       // a hash from a path to its generation: see [aggSplitCmd]
 )
 
@@ -56,7 +56,7 @@ func (r resource) hasTag() bool {
 }
 
 var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|` +
-	`found|splits|fold|index\.dead|(index\.)?rows\.\d+)`)
+	`provisional|splits|fold|index\.dead|(index\.)?rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -106,7 +106,7 @@ func (t *txn) deleteParts(r resource) {
 	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
 	}
-	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart, foundPart, splitsPart)
+	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart, provisionalPart, splitsPart)
 }
 
 // deleteBoundParts deletes parts that exist only from feature.Bindings on.
@@ -159,7 +159,7 @@ func (t *txn) listParts(r resource) {
 	a := t.head(r)
 	names := []string{sourcesPart, queuePart, rowsPart(a.generation)}
 	if !t.legacyUnbound() {
-		names = append(names, ledgerPart, foundPart, fingerprintsPart)
+		names = append(names, ledgerPart, provisionalPart, fingerprintsPart)
 	}
 	t.eachGeneration(t.hash(r.completions()), func(generation uint64, _ string) bool {
 		names = append(names, rowsPart(generation))
@@ -195,7 +195,7 @@ func (t *txn) dropUnstored(a *aggregator) {
 		t.dropCompletion(a.resource, c.prefix, lock{mode: completions})
 	}
 	t.deleteKeyed(a.resource, rowsPart(a.generation))
-	t.deleteBoundParts(a.resource, ledgerPart, foundPart)
+	t.deleteBoundParts(a.resource, ledgerPart, provisionalPart)
 	a.offered = 0
 	t.openGeneration(a)
 }

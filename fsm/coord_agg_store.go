@@ -383,13 +383,13 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	t.pruneLedger(a, c.generation)
 	var found []aggregate.Deferral
 	if !t.legacyUnbound() {
-		found = t.foundRows(a, c.generation)
+		found = t.provisionalRows(a, c.generation)
 	}
 	t.deleteKeyed(a.resource, rowsPart(c.generation))
 	t.deleteBoundParts(a.resource, splitsPart)
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
-	t.adoptFound(a, found, c.generation)
+	t.settleProvisional(a, found, c.generation)
 	t.requeueDeferred(a, c.job)
 	return resp.OK
 }

@@ -258,7 +258,8 @@
 //     position at which it began if none is counted
 //   - ledger: a hash with a list for each deferred row, named "GENERATION:KEY": the generation that it has moved to, and
 //     its values. The empty name has the size of the rows that the next binding holds
-//   - found: a hash like the ledger, with the rows that only the binding has, while a generation is unconfirmed
+//   - provisional: a hash like the ledger, with the rows that were deferred or found in the binding while a generation
+//     is unconfirmed. They have moved to no generation yet
 //   - splits: a hash with the generation of each path that AGG.SPLIT has recorded
 //   - older: a hash with the generation of each dead letter's predecessor for the same key
 //   - moved: a string with a token from the last time that a row moved to or from the dead letters
