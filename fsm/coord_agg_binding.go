@@ -109,6 +109,7 @@ func parseBindingCheck(v *view, args [][]byte) (q bindingCheck, errReply resp.Va
 
 	q.next = &aggregate.Binding{
 		Writer:      lineage.Writer{ID: cluster.ID, Lineage: cluster.Lineage, Time: v.wallNow()},
+		Incarnation: q.incarnation,
 		DB:          v.db,
 		Name:        string(q.resource),
 		Destination: aggregate.Destination(args[3]),
@@ -192,7 +193,7 @@ func (t *txn) judgeBinding(q *bindingCheck) resp.Value {
 	return verdict
 }
 
-// ownerMismatch returns an error if the binding names another cluster or another table.
+// ownerMismatch returns an error if the binding names another cluster, a later incarnation or another table.
 func (q *bindingCheck) ownerMismatch(v *view) (errReply resp.Value) {
 	switch b := q.own; {
 	case b == nil, q.resolved():
@@ -201,6 +202,8 @@ func (q *bindingCheck) ownerMismatch(v *view) (errReply resp.Value) {
 	case !q.cluster.Succeeds(b.Writer):
 		written := time.UnixMilli(b.Writer.Time).UTC().Format(time.RFC3339)
 		return errtext.OtherCluster(b.Writer.ID, written, q.cluster.ID, q.shellWord())
+	case b.Incarnation > q.incarnation: // a recovery has given up these replicas
+		return errtext.GuardForeign(q.guard, q.shellWord())
 	case b.Destination.Conflicts(q.next.Destination):
 		return errtext.OtherTable(b.Destination, q.next.Destination, q.shellWord())
 	}

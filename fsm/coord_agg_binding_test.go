@@ -643,6 +643,25 @@ func TestDeferredRowCountsOnceDespiteSplitBrain(t *testing.T) {
 	}
 }
 
+// Both sides have the oldest generation under the same fence.
+func TestFirstWriteAfterARecoveryStopsTheLostSide(t *testing.T) {
+	old := newBoundWorker(t)
+	old.db.deferred = "late"
+	old.readLog("a", "late")
+	old.idle(1000)
+	old.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	old.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n")
+	old.readLog("a", "late", "a")
+	recovered := old.backup()("a")
+	recovered.cluster = old.cluster
+	if verdict := recovered.attempt(); verdict.Str != verdictStore {
+		t.Fatalf("the recovered side's first verdict is %s, want %s", show(verdict), verdictStore)
+	}
+	old.wantRefused()
+	old.db.deferred = ""
+	recovered.wantStored("a=2", "late=1")
+}
+
 // A claim outlasts a recovery, although its worker's transaction may have ended long before.
 func TestRowThatTheLostSideHasStoredIsNotDeferredToo(t *testing.T) {
 	old := newBoundWorker(t)

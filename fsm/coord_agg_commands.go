@@ -68,7 +68,7 @@ var aggregatorCommands = aggregatorGroup(
 		"Makes a row of the claimed generation a dead letter. Returns 1, or 0 if there is no such row.").
 		Complexity("O(log(N))"),
 	write("agg.defer", -5, 1, listingParts(aggDeferCmd), "aggregator token error row [row ...]",
-		"Moves rows of the claimed generation to the open one. Returns how many it has found.").
+		"Moves rows of the claimed generation to a later one. Returns how many it has found.").
 		Complexity("O(R*log(N))"),
 	write("agg.split", -3, 1, aggSplitCmd, "aggregator token [path]",
 		"Records that a worker without a guard has halved some rows of the claimed generation, or else returns the recorded paths.").

@@ -48,13 +48,18 @@ func (v *view) withoutSuperseded(a *aggregator, later []completion, key []byte, 
 	values := a.fields.Values(row)
 	for _, c := range later {
 		newer, _ := v.hash(a.rows(c.generation)).Get(key)
-		for i, value := range a.fields.Values(aggregate.List(newer)) {
-			if value != aggregate.Absent && a.fields[i].Operator == aggregate.Last {
-				values[i] = aggregate.Absent
-			}
-		}
+		a.clearSuperseded(values, aggregate.List(newer))
 	}
 	return values
+}
+
+// clearSuperseded clears those values of the operator last that a newer row has too.
+func (a *aggregator) clearSuperseded(values []string, newer aggregate.List) {
+	for i, value := range a.fields.Values(newer) {
+		if value != aggregate.Absent && a.fields[i].Operator == aggregate.Last {
+			values[i] = aggregate.Absent
+		}
+	}
 }
 
 // requeueDeferred follows the removal of a stored generation. If the open one has deferred rows, it ends, and inherits

@@ -21,8 +21,9 @@ import (
 // the next binding has.
 //
 // After a recovery, the replicas that were given up may have stored the queued generations, and may go on storing, or
-// deferring, the rows that the binding has. Only the unconfirmed generation stops them. Until that is stored, rows from
-// the binding and newly deferred ones stay apart in the [provisionalPart], which has the ledger's form.
+// deferring, the rows that the binding has. Only a binding of the new incarnation stops them. So until the unconfirmed
+// generation is stored, rows from the binding and newly deferred ones stay apart in the [provisionalPart], which has the
+// ledger's form.
 
 // maxDeferredBytes keeps a binding below the size of a statement that MariaDB accepts by default, and of an argument.
 const maxDeferredBytes = 8 << 20
@@ -47,18 +48,26 @@ func (v *view) deferrals(a *aggregator, part string, stored uint64, selected fun
 	newer := []completion{{generation: stored}}
 	for name, value := range v.hash(a.part(part)).Each {
 		if d := decodeDeferral(name, value); name != "" && selected(d.To) {
-			d.Row = aggregate.Join(v.withoutSuperseded(a, newer, []byte(d.Key), d.Row)...)
+			if d.From < stored {
+				d.Row = aggregate.Join(v.withoutSuperseded(a, newer, []byte(d.Key), d.Row)...)
+			}
 			list = append(list, d)
 		}
 	}
 	return list
 }
 
+// deferredBytes returns the size of a part's rows that the next binding has.
+func deferredBytes(part object.Hash) int {
+	text, _ := part.Get(nil)
+	size, _ := strconv.Atoi(text)
+	return size
+}
+
 // recordDeferrals adds rows to a part, and returns the size of those that the next binding has.
 func (t *txn) recordDeferrals(r resource, part string, list []aggregate.Deferral) (size int) {
 	t.editHash(r.part(part), func(h object.Hash) {
-		text, _ := h.Get(nil)
-		size, _ = strconv.Atoi(text)
+		size = deferredBytes(h)
 		for _, d := range list {
 			h.Set(deferralName(d), string(aggregate.Join(strconv.FormatUint(d.To, 10), string(d.Row))))
 			size += deferralSize(d)
@@ -172,6 +181,9 @@ func (t *txn) settleProvisional(a *aggregator, found []aggregate.Deferral, guard
 		return
 	}
 	t.setProvisional(a, nil)
+	for i, d := range found {
+		found[i].Row = t.withoutRejected(a, d)
+	}
 	// The newest go first, so that their values for the operator last supersede the others.
 	slices.SortFunc(found, func(x, y aggregate.Deferral) int {
 		return cmp.Or(cmp.Compare(y.From, x.From), cmp.Compare(x.Key, y.Key))
@@ -185,6 +197,18 @@ func (t *txn) settleProvisional(a *aggregator, found []aggregate.Deferral, guard
 		t.moveToOpen(a, found[:n], unstored)
 		found = found[n:]
 	}
+}
+
+// withoutRejected returns a deferred row without the values of the operator last that a later dead letter has.
+func (v *view) withoutRejected(a *aggregator, d aggregate.Deferral) aggregate.List {
+	values := a.fields.Values(d.Row)
+	for _, prefix := range v.lettersOf(a.resource, []byte(d.Key)) {
+		letter, _ := letterRow(v.hash(a.completions()), prefix)
+		if generation, _ := strconv.ParseUint(prefix, 10, 64); generation > d.From {
+			a.clearSuperseded(values, letter)
+		}
+	}
+	return aggregate.Join(values...)
 }
 
 // moveToOpen adds deferred rows to the open generation. newer are the queued generations whose events are more recent.
@@ -219,7 +243,7 @@ func (t *txn) deferRows(a *aggregator, list []aggregate.Deferral) (errReply resp
 	if t.legacyUnbound() || t.confirmed(a.resource) {
 		return t.moveToOpen(a, list, t.completions(a.resource)[1:])
 	}
-	if t.recordDeferrals(a.resource, provisionalPart, list) > maxDeferredBytes {
+	if deferredBytes(t.hash(a.part(ledgerPart)))+t.recordDeferrals(a.resource, provisionalPart, list) > maxDeferredBytes {
 		return errtext.TooManyDeferred(maxDeferredBytes >> 20)
 	}
 	return errReply

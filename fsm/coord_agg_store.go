@@ -389,7 +389,10 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 	t.deleteBoundParts(a.resource, splitsPart)
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
-	t.settleProvisional(a, found, c.generation)
+	if len(found) > 0 {
+		t.settleProvisional(a, found, c.generation)
+		t.pruneLedger(a, c.generation) // the next binding lacks the rows of the next generation
+	}
 	t.requeueDeferred(a, c.job)
 	return resp.OK
 }

@@ -17,7 +17,9 @@ import (
 type Binding struct {
 	Writer lineage.Writer
 	// Fence is the guard's generation when the binding was written. A worker of 0.7.0 advances only the guard.
-	Fence       uint64
+	Fence uint64
+	// Incarnation is that of the aggregator, which each recovery raises.
+	Incarnation uint64
 	DB          int
 	Name        string
 	Destination Destination
@@ -127,6 +129,7 @@ func (b *Binding) Encode() string {
 		b.Writer.ID, b.Writer.Lineage, strconv.FormatInt(b.Writer.Time, 10),
 		strconv.FormatUint(b.Fence, 10), strconv.Itoa(b.DB), b.Name, string(b.Destination),
 		string(Join(fields...)), string(Join(b.Beside...)), string(Join(sources...)), string(Join(deferred...)),
+		strconv.FormatUint(b.Incarnation, 10),
 	)
 	return bindingVersion + base64.StdEncoding.EncodeToString([]byte(list))
 }
@@ -150,7 +153,7 @@ func DecodeBinding(text string) (b *Binding, ok bool) {
 	text, ok = strings.CutPrefix(text, bindingVersion)
 	list, err := base64.StdEncoding.DecodeString(text)
 	items := List(list).Items()
-	if !ok || err != nil || len(items) != 11 {
+	if !ok || err != nil || len(items) != 12 {
 		return nil, false
 	}
 	number := func(text string) uint64 {
@@ -167,6 +170,7 @@ func DecodeBinding(text string) (b *Binding, ok bool) {
 	b = &Binding{
 		Writer:      lineage.Writer{ID: items[0], Lineage: items[1], Time: int64(number(items[2]))},
 		Fence:       number(items[3]),
+		Incarnation: number(items[11]),
 		DB:          int(number(items[4])),
 		Name:        items[5],
 		Destination: Destination(items[6]),
