@@ -62,6 +62,7 @@ type Cache[T any] struct {
 	adding      int           // number of entries that are being added
 	merging     int           // number of entries that are being merged
 	waiting     int           // number of calls of Set that wait for a background eviction
+	recurring   bool          // a name was set during its merge, since the last merge has ended
 	merged      chan struct{} // closed and replaced whenever a batch of merges ends
 	lastErr     error         // why the latest merge has failed; nil if it has not
 }
@@ -283,6 +284,7 @@ func (c *Cache[T]) tryMerge(name string, update T) (next setStep[T], err error) 
 		next.blocker = e
 	case e.frozen():
 		c.replace(e, update)
+		c.recurring = true
 		next.done = true
 	default:
 		if e.changed.IsZero() {

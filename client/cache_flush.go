@@ -438,6 +438,7 @@ func (c *Cache[T]) unfreeze(batch []*cached[T], merges []*merge) {
 	close(batch[0].flushing)
 	close(c.merged)
 	c.merged = make(chan struct{})
+	c.recurring = false
 	for i, e := range batch {
 		m := merges[i]
 		if e.place != nil {
