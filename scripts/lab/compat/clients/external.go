@@ -77,18 +77,28 @@ func (r *report) phononPython() string { return filepath.Join(r.programs, "../..
 
 // usePhononPython runs the tests of the package, and checks its types and style.
 //
-// The exhaustive tests do not depend on the topology, so they run beside the others, on a cluster of their own. They
-// are niced, because the other suites have time limits. The other tests mostly sleep, so with -short two workers share
-// them, each with its own cluster.
+// The exhaustive tests do not depend on the topology, so they run beside the others. The other tests mostly sleep, so
+// with -short two workers share them, each with its own cluster.
 func usePhononPython(ctx context.Context, r *report) error {
 	exhaustive := make(chan error, 1)
-	go func() { exhaustive <- r.pytest(ctx, "exhaustive", nil, "nice", "/usr/bin/python3", "-m", "pytest") }()
+	go func() { exhaustive <- r.pytestExhaustive(ctx) }()
 	nodes, workers := r.nodes, "0"
 	if r.short {
 		nodes, workers = nil, "2"
 	}
 	err := r.pytest(ctx, "not exhaustive", nodes, "/usr/bin/python3", "-m", "pytest", "-n", workers)
 	return errors.Join(err, <-exhaustive)
+}
+
+// pytestExhaustive runs the exhaustive tests on a cluster of their own. They are niced, because the other suites have
+// time limits. Their cluster must not inherit that: on a busy machine, it would not answer within their timeout.
+func (r *report) pytestExhaustive(ctx context.Context) error {
+	dev, err := proctest.StartDev(ctx, r.program, r.dir, "--topology", "a=1,b=1")
+	if err != nil {
+		return err
+	}
+	defer dev.Stop()
+	return r.pytest(ctx, "exhaustive", []string{dev.Addr(0), dev.Addr(1)}, "nice", "/usr/bin/python3", "-m", "pytest")
 }
 
 // pytest runs the package's tests that match a marker expression. Without nodes, they start a cluster.
