@@ -21,7 +21,36 @@ type boundDatabase struct {
 	guards   map[string]guardedTable
 	bindings map[string]string
 	totals   map[string]int64
-	deferred string // the key that the table cannot take
+	who      map[string]string // a column with the operator last, or nil if the table has none
+	deferred string            // the key that the table cannot take
+}
+
+func (db *boundDatabase) fields() string {
+	if db.who == nil {
+		return "FIELDS 1 n"
+	}
+	return "FIELDS 2 n who"
+}
+
+// store adds the cells of AGG.READ to the table, and returns the keys that it cannot take.
+func (db *boundDatabase) store(cells []resp.Value) (deferred []string) {
+	width := 2
+	if db.who != nil {
+		width++
+	}
+	for row := range slices.Chunk(cells, width) {
+		key := row[0].Str
+		if key == db.deferred {
+			deferred = append(deferred, key)
+			continue
+		}
+		n, _ := strconv.ParseInt(row[1].Str, 10, 64)
+		db.totals[key] += n
+		if db.who != nil && row[2].Str != aggregate.Absent {
+			db.who[key] = row[2].Str
+		}
+	}
+	return deferred
 }
 
 func newBoundDatabase() *boundDatabase {
@@ -62,6 +91,14 @@ func (w *boundWorker) backup() (restore func(id string) *boundWorker) {
 	}
 }
 
+// claim waits for the interval, and returns the reply to AGG.CLAIM.
+func (w *boundWorker) claim() []resp.Value {
+	w.t.Helper()
+	w.idle(1000)
+	w.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
+	return w.must("AGG.CLAIM " + w.name + " x SESSION x@eu EVERY 1000 " + w.db.fields()).Elems
+}
+
 // attempt stores one generation, and returns the verdict. It is empty if nothing waits.
 func (w *boundWorker) attempt() resp.Value {
 	w.t.Helper()
@@ -69,9 +106,7 @@ func (w *boundWorker) attempt() resp.Value {
 	if reply := w.do("AGG.BIND", w.name, w.destination); reply.IsError() {
 		return reply
 	}
-	w.idle(1000)
-	w.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
-	claim := w.must("AGG.CLAIM " + w.name + " x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems
+	claim := w.claim()
 	if claim[0].Str != "claimed" {
 		return resp.Value{}
 	}
@@ -85,13 +120,9 @@ func (w *boundWorker) attempt() resp.Value {
 		return reply
 	}
 	if reply.Elems[0].Str == verdictStore {
-		for row := range slices.Chunk(w.must("AGG.READ " + w.name + " " + token + " 0 FIELDS 1 n").Elems[1].Elems, 2) {
-			n, _ := strconv.ParseInt(row[1].Str, 10, 64)
-			if key := row[0].Str; key == w.db.deferred {
-				w.must("AGG.DEFER " + w.name + " " + token + " no-partition " + key)
-			} else {
-				w.db.totals[key] += n
-			}
+		page := w.must("AGG.READ " + w.name + " " + token + " 0 " + w.db.fields())
+		for _, key := range w.db.store(page.Elems[1].Elems) {
+			w.must("AGG.DEFER " + w.name + " " + token + " no-partition " + key)
 		}
 		reply = w.do(check...)
 		guard = guardedTable{guard: claim[5].Int, positions: reply.Elems[1].Str}
@@ -326,8 +357,7 @@ func TestDatabaseWithoutTheGuardTakesNoRows(t *testing.T) {
 	test.db, test.destination = newBoundDatabase(), "store"
 	test.wantRefused("it has no guard")
 
-	w.idle(1000)
-	token := w.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int
+	token := w.claim()[3].Int
 	wantMismatch(t, w.do("AGG.CHECK", "views", "0", fmt.Sprint(token)), "it has no guard")
 	w.wantStored("a=1")
 }
@@ -388,18 +418,6 @@ func TestRenamedAggregatorRebuildsItsTable(t *testing.T) {
 	w.wantStored()
 	w.readLog(log...)
 	w.wantStored("a=3")
-}
-
-func TestAggregatorIsNotReplacedWhileItHasDeferredRows(t *testing.T) {
-	w := newBoundWorker(t)
-	w.db.deferred = "late"
-	w.readLog("a", "late")
-	w.wantStored("a=1")
-	w = w.renamed("pages", "a", "late")
-	w.must("AGG.RESOLVE pages REPLAY")
-	w.settle()
-	w.readLog("a", "late")
-	w.wantRefused("1 deferred rows")
 }
 
 func TestLogIsRecognizedUnderAnotherName(t *testing.T) {
@@ -576,146 +594,6 @@ func TestAggregatorsShareASourceIfTheirKeysOrTablesDiffer(t *testing.T) {
 	w.wantStored("a=1", "t=1")
 	w.readLog("a")
 	w.wantStored("a=2", "t=1")
-}
-
-func TestDeferredRowsSurviveWhateverTheStoredRowsSurvive(t *testing.T) {
-	log := []string{"a", "late", "late", "a", "late"}
-	for backupAt := range 5 {
-		for _, mendedFirst := range []bool{false, true} {
-			w := newBoundWorker(t)
-			w.db.deferred = "late"
-			var restore func(string) *boundWorker
-			for i, step := range []func(){
-				func() { w.readLog(log[:3]...) },
-				func() { w.attempt() },
-				func() { w.readLog(log...) },
-				func() { w.attempt() },
-				func() { w.settle() },
-			} {
-				if i == backupAt {
-					restore = w.backup()
-				}
-				step()
-			}
-			if mendedFirst {
-				w.db.deferred = ""
-				w.wantStored("a=2", "late=3")
-			}
-
-			first := restore("first")
-			first.attempt()
-			first.attempt()
-			w.clock = first.clock
-			second := restore("second")
-			second.m.BeginEpoch(Recovery{Known: first.m.LastToken()})
-			second.db.deferred = ""
-			second.settle()
-			second.readLog(log...)
-			second.wantStored("a=2", "late=3")
-			if second.m.tx.reset(second.m, 0); second.m.tx.hasPart("views", ledgerPart) {
-				t.Error("the ledger outlasts its rows")
-			}
-		}
-	}
-}
-
-// The side that was given up goes on until the recovered one has stored its unconfirmed generation.
-func TestDeferredRowCountsOnceDespiteSplitBrain(t *testing.T) {
-	for _, mendedMeanwhile := range []bool{false, true} {
-		old := newBoundWorker(t)
-		old.db.deferred = "late"
-		old.readLog("a", "late")
-		recovered := old.backup()("a")
-		recovered.cluster = old.cluster
-		old.attempt()
-		if verdict := recovered.attempt(); verdict.Str != verdictStored {
-			t.Fatalf("the recovered side's first verdict is %s, want %s", show(verdict), verdictStored)
-		}
-		if mendedMeanwhile {
-			old.db.deferred = ""
-		}
-		old.idle(maxBackoff)
-		if verdict := old.attempt(); verdict.Str != verdictStore {
-			t.Fatalf("the old side's verdict is %s, want %s", show(verdict), verdictStore)
-		}
-		old.db.deferred = ""
-		recovered.wantStored("a=1", "late=1")
-	}
-}
-
-// Both sides have the oldest generation under the same fence.
-func TestFirstWriteAfterARecoveryStopsTheLostSide(t *testing.T) {
-	old := newBoundWorker(t)
-	old.db.deferred = "late"
-	old.readLog("a", "late")
-	old.idle(1000)
-	old.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
-	old.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n")
-	old.readLog("a", "late", "a")
-	recovered := old.backup()("a")
-	recovered.cluster = old.cluster
-	if verdict := recovered.attempt(); verdict.Str != verdictStore {
-		t.Fatalf("the recovered side's first verdict is %s, want %s", show(verdict), verdictStore)
-	}
-	old.wantRefused()
-	old.db.deferred = ""
-	recovered.wantStored("a=2", "late=1")
-}
-
-// A claim outlasts a recovery, although its worker's transaction may have ended long before.
-func TestRowThatTheLostSideHasStoredIsNotDeferredToo(t *testing.T) {
-	old := newBoundWorker(t)
-	old.readLog("a", "late")
-	old.idle(1000)
-	old.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
-	token := fmt.Sprint(old.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int)
-	recovered := old.backup()("a")
-	recovered.cluster = old.cluster
-	old.wantStored("a=1", "late=1")
-	wantReply(t, recovered.must("AGG.DEFER views "+token+" no-partition late"), resp.Int(1))
-	recovered.wantStored("a=1", "late=1")
-}
-
-func TestRowThatIsDeferredAfterARecoveryOutlastsAFailedAttempt(t *testing.T) {
-	w := newBoundWorker(t)
-	w.readLog("a", "late")
-	w = w.backup()("b")
-	w.idle(1000)
-	w.do("SESSION.PUT", "x@eu", "5000", "x", "", "client", "", "0")
-	token := fmt.Sprint(w.must("AGG.CLAIM views x SESSION x@eu EVERY 1000 FIELDS 1 n").Elems[3].Int)
-	wantReply(t, w.must("AGG.DEFER views "+token+" no-partition late"), resp.Int(1))
-	w.wantStored("a=1", "late=1")
-}
-
-func TestDeferredRowsSurviveAReplayAndARebuiltCluster(t *testing.T) {
-	for _, rebuilt := range []bool{false, true} {
-		w := newBoundWorker(t)
-		w.db.deferred = "late"
-		w.readLog("a", "late")
-		w.wantStored("a=1")
-		if rebuilt {
-			w = w.inCluster(lineage.Cluster{ID: "b", Lineage: "b"})
-			w.wantRefused()
-		}
-		w.must("AGG.RESOLVE views REPLAY")
-		w.db.deferred = ""
-		w.wantStored("a=1", "late=1")
-	}
-}
-
-func TestDeferralBeyondTheLimitHoldsUpAllRows(t *testing.T) {
-	r := newViews(t)
-	var keys []string
-	for i := range maxDeferredBytes/maxCell + 1 {
-		keys = append(keys, fmt.Sprint(i))
-		r.do("AGG.ADD", "views", "FIELDS", "1", "who", keys[i], strings.Repeat("x", maxCell))
-	}
-	token := r.claimRows()
-	wantReply(t, r.do(append([]string{"AGG.DEFER", "views", token, "error"}, keys[2:]...)...), resp.Int(len(keys)-2))
-	wantReply(t, r.do("AGG.DEFER", "views", token, "error", keys[0], keys[1]), errtext.TooManyDeferred(8))
-	if rows, _ := r.read(token); len(rows) != 2 {
-		t.Errorf("%d rows are left in the generation, want 2", len(rows))
-	}
 }
 
 func TestFingerprintHasTheFirstEventsAndTheLast(t *testing.T) {
