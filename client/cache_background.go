@@ -83,7 +83,7 @@ func (c *Cache[T]) acquireLoop() {
 
 // isCrowded reports whether updates must expire to make room. c.mu must be held.
 func (c *Cache[T]) isCrowded() bool {
-	nearlyFull := c.order.Len()-c.merging > c.o.Size-c.o.Size/4
+	nearlyFull := c.order.Len()-c.merging > c.o.Size-c.o.Size/6
 	// Further evictions make room sooner, but cost writes if their names come back.
 	blocksSet := c.waiting > 0 && c.order.Len() >= c.o.Size && (c.merging == 0 || !c.recurring)
 	return nearlyFull || blocksSet

@@ -96,7 +96,7 @@ type CacheOptions struct {
 	OnError func(name string, err error)
 
 	// BackgroundReferences keeps I/O out of [Cache.Set]. References are acquired in pipelines, and the least recently
-	// used updates expire in pipelines once the cache is three quarters full. A reference that comes late may start
+	// used updates expire in pipelines once the cache is five sixths full. A reference that comes late may start
 	// another generation, and so cause another write to the database.
 	BackgroundReferences bool
 	// BatchSize is the maximum number of records in a call of [Update.ExecuteBatch]. Default [DefaultBatchSize].
