@@ -107,20 +107,25 @@ func (t *txn) pruneLedger(a *aggregator, removed uint64) {
 // learnDeferred takes over the deferred rows of the database's binding.
 func (t *txn) learnDeferred(q *bindingCheck) (errReply resp.Value) {
 	a := q.aggregator
+	lost, errReply := t.findDeferred(a, q.own, q.guard)
+	if errReply.IsError() {
+		return errReply
+	}
 	// The binding has the last word on the generations that its guard covers, unless it may be another database's.
-	if q.own.Fence == q.guard && !q.resolved() {
-		covered := func(d aggregate.Deferral) bool { return d.From <= q.guard }
-		t.setProvisional(a, slices.DeleteFunc(t.provisionalRows(a, 0), covered))
+	decides := q.own.Fence == q.guard && !q.resolved()
+	listed := map[string]bool{}
+	for _, d := range lost {
+		listed[deferralName(d)] = true
 	}
-	if errReply = t.findDeferred(a, q.own, q.guard); !errReply.IsError() {
-		t.settleProvisional(a, t.provisionalRows(a, 0), q.guard)
-	}
+	rows := slices.DeleteFunc(t.provisionalRows(a, 0), func(d aggregate.Deferral) bool {
+		return listed[deferralName(d)] || decides && d.From <= q.guard
+	})
+	t.settleProvisional(a, append(rows, lost...), q.guard)
 	return errReply
 }
 
-// findDeferred makes those of a binding's deferred rows provisional that neither the table nor the cluster has.
-func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (errReply resp.Value) {
-	var lost []aggregate.Deferral
+// findDeferred returns those of a binding's deferred rows that neither the table nor the ledger has.
+func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (lost []aggregate.Deferral, errReply resp.Value) {
 	for _, d := range b.Deferred {
 		value, known := t.hash(a.part(ledgerPart)).Get([]byte(deferralName(d)))
 		// The cluster skips its own copy if the guard covers that generation: see [guardCheck.hasClaimed].
@@ -130,11 +135,11 @@ func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (e
 		}
 	}
 	if len(lost) == 0 {
-		return errReply
+		return nil, errReply
 	}
 	if errReply := (&declaration{fields: b.Fields}).extend(a); errReply.IsError() {
 		t.commitsOnError = false
-		return errReply
+		return nil, errReply
 	}
 
 	columns := make([]int, len(b.Fields))
@@ -149,40 +154,41 @@ func (t *txn) findDeferred(a *aggregator, b *aggregate.Binding, guard uint64) (e
 		lost[i].Row = aggregate.Join(values...)
 	}
 	t.putHead(a)
-	t.recordDeferrals(a.resource, provisionalPart, lost)
-	return errReply
+	return lost, errReply
 }
 
 // provisionalRows returns the rows of the [provisionalPart], without the values that a generation supersedes when it is
-// stored.
+// stored, also by its rejected rows.
 func (v *view) provisionalRows(a *aggregator, stored uint64) []aggregate.Deferral {
 	list := v.deferrals(a, provisionalPart, stored, func(uint64) bool { return true })
-	for i := range list {
+	rejected := v.hash(a.part(rejectedPart))
+	for i, d := range list {
 		list[i].To = a.generation // no guard covers it
+		if row, ok := rejected.Get([]byte(deferralName(aggregate.Deferral{From: stored, Key: d.Key}))); ok && d.From < stored {
+			values := a.fields.Values(d.Row)
+			a.clearSuperseded(values, aggregate.List(row))
+			list[i].Row = aggregate.Join(values...)
+		}
 	}
 	return list
 }
 
-func (t *txn) setProvisional(a *aggregator, list []aggregate.Deferral) {
-	t.delete(a.part(provisionalPart))
-	if len(list) > 0 {
-		t.recordDeferrals(a.resource, provisionalPart, list)
+// noteRejected keeps a row that leaves a generation as a dead letter until that is stored, because its values for the
+// operator last supersede those of provisional rows. A binding may bring those back until then.
+func (t *txn) noteRejected(a *aggregator, generation uint64, d deadRow) {
+	if !t.legacyUnbound() && t.hasPart(a.resource, provisionalPart) {
+		name := deferralName(aggregate.Deferral{From: generation, Key: d.key})
+		t.editHash(a.part(rejectedPart), func(h object.Hash) { h.Set(name, string(d.row)) })
 	}
 }
 
 // settleProvisional replaces the provisional rows by the given ones or, if no unconfirmed generation is queued, moves
 // those to the open generation. The database has the generations up to guard.
 func (t *txn) settleProvisional(a *aggregator, found []aggregate.Deferral, guard uint64) {
-	switch {
-	case len(found) == 0:
+	t.delete(a.part(provisionalPart))
+	if len(found) > 0 && !t.confirmed(a.resource) {
+		t.recordDeferrals(a.resource, provisionalPart, found)
 		return
-	case !t.confirmed(a.resource):
-		t.setProvisional(a, found)
-		return
-	}
-	t.setProvisional(a, nil)
-	for i, d := range found {
-		found[i].Row = t.withoutRejected(a, d)
 	}
 	// The newest go first, so that their values for the operator last supersede the others.
 	slices.SortFunc(found, func(x, y aggregate.Deferral) int {
@@ -197,18 +203,6 @@ func (t *txn) settleProvisional(a *aggregator, found []aggregate.Deferral, guard
 		t.moveToOpen(a, found[:n], unstored)
 		found = found[n:]
 	}
-}
-
-// withoutRejected returns a deferred row without the values of the operator last that a later dead letter has.
-func (v *view) withoutRejected(a *aggregator, d aggregate.Deferral) aggregate.List {
-	values := a.fields.Values(d.Row)
-	for _, prefix := range v.lettersOf(a.resource, []byte(d.Key)) {
-		letter, _ := letterRow(v.hash(a.completions()), prefix)
-		if generation, _ := strconv.ParseUint(prefix, 10, 64); generation > d.From {
-			a.clearSuperseded(values, letter)
-		}
-	}
-	return aggregate.Join(values...)
 }
 
 // moveToOpen adds deferred rows to the open generation. newer are the queued generations whose events are more recent.

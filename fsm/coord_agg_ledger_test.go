@@ -217,3 +217,46 @@ func TestSkippedGenerationSupersedesNoRowThatIsAsRecent(t *testing.T) {
 		r.wantStored("late 3 bob")
 	}
 }
+
+func TestProvisionalRowLeavesAnOldDeadLetterItsNewerValue(t *testing.T) {
+	r := newViews(t)
+	r.add("", "k 1 old")
+	token := r.claimRows()
+	r.must("AGG.REJECT views "+token+" k bad", "AGG.DONE views "+token)
+	r.add("", "other 1 x")
+	r.wantStored("other 1 x") // the next generation's id is above the letter's
+	r.add("", "k 1 ann")
+	token = r.claimRows()
+	r.add("", "k 1 bob")
+	r.m.BeginEpoch(Recovery{Known: r.m.LastToken()})
+	r.must("AGG.DEFER views "+token+" why k", "AGG.DONE views "+token)
+	token = r.claimRows()
+	r.must("AGG.REJECT views "+token+" k bad", "AGG.DONE views "+token)
+	r.do("AGG.DONE", "views", r.claimRows(), "")
+	if _, letters := r.deadLetters(); !strings.Contains(letters[0], "bob") {
+		t.Errorf("the letter is %s, want bob", letters[0])
+	}
+}
+
+func TestProvisionalRowSupersedesAnOlderDeadLetter(t *testing.T) {
+	old := newBoundWorker(t)
+	old.db.who = map[string]string{}
+	r := viewsHarness{old.harness}
+	r.must("AGG.DECLARE views who last")
+	r.add("", "k 1 ann")
+	r.must("AGG.REJECT views " + r.claimRows() + " k bad") // the letter's id is above the open generation's
+	old.wantStored()
+	recovered := old.backup()("a")
+	recovered.cluster = old.cluster
+	r.add("", "k 2 bob")
+	old.db.deferred = "k"
+	old.attempt()
+	old.db.deferred = ""
+	recovered.wantStored("k=2")
+	letters, _ := viewsHarness{recovered.harness}.deadLetters()
+	recovered.must("REF.RETRY views " + letters[0])
+	recovered.wantStored("k=3")
+	if who := old.db.who["k"]; who != "bob" {
+		t.Errorf("the table has %q, want bob", who)
+	}
+}

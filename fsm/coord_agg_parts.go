@@ -32,6 +32,7 @@ const (
 	fingerprintsPart = "fingerprints" // a hash from each source to its [aggregate.Fingerprint]
 	ledgerPart       = "ledger"       // a hash of the deferred rows: see [txn.recordDeferrals]
 	provisionalPart  = "provisional"  // likewise, while the aggregator is unconfirmed: see [txn.learnDeferred]
+	rejectedPart     = "rejected"     // a hash of rows: see [txn.noteRejected]
 	splitsPart       = "splits"       // a hash from a path to its generation: see [aggSplitCmd]
 )
 
@@ -56,7 +57,7 @@ func (r resource) hasTag() bool {
 }
 
 var partName = regexp.MustCompile(`^(head|sources|writers|dead|older|moved|stored|destination|refusal|fingerprints|ledger|` +
-	`provisional|splits|fold|index\.dead|(index\.)?rows\.\d+)`)
+	`provisional|rejected|splits|fold|index\.dead|(index\.)?rows\.\d+)`)
 
 // AggregatorOf returns the aggregator that a key is a part of. ok is false for any other key, and for the keys that
 // [ResourceOf] knows.
@@ -106,7 +107,7 @@ func (t *txn) deleteParts(r resource) {
 	if !t.legacyNoGuardRecord() {
 		t.delete(r.part(storedPart))
 	}
-	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart, provisionalPart, splitsPart)
+	t.deleteBoundParts(r, destinationPart, refusalPart, fingerprintsPart, ledgerPart, provisionalPart, rejectedPart, splitsPart)
 }
 
 // deleteBoundParts deletes parts that exist only from feature.Bindings on.
@@ -195,7 +196,7 @@ func (t *txn) dropUnstored(a *aggregator) {
 		t.dropCompletion(a.resource, c.prefix, lock{mode: completions})
 	}
 	t.deleteKeyed(a.resource, rowsPart(a.generation))
-	t.deleteBoundParts(a.resource, ledgerPart, provisionalPart)
+	t.deleteBoundParts(a.resource, ledgerPart, provisionalPart, rejectedPart)
 	a.offered = 0
 	t.openGeneration(a)
 }

@@ -338,6 +338,7 @@ func aggRejectCmd(t *txn, args [][]byte) resp.Value {
 	}
 	d := deadRow{key: string(key), row: aggregate.List(strings.Clone(row)), err: string(args[4])}
 	t.removeKey(a.resource, rowsPart(c.generation), key)
+	t.noteRejected(a, c.generation, d)
 	// Later generations, including the open one, may have newer values for the row's fields with the operator "last".
 	// The dead letter takes those, so that retrying it cannot bring back older ones.
 	later := append(t.completions(a.resource)[1:], completion{generation: a.generation})
@@ -386,7 +387,7 @@ func aggDoneCmd(t *txn, args [][]byte) resp.Value {
 		found = t.provisionalRows(a, c.generation)
 	}
 	t.deleteKeyed(a.resource, rowsPart(c.generation))
-	t.deleteBoundParts(a.resource, splitsPart)
+	t.deleteBoundParts(a.resource, splitsPart, rejectedPart)
 	t.forgetRival(a.resource)
 	refDoneCmd(t, args)
 	if len(found) > 0 {
