@@ -139,12 +139,21 @@ func (m *machine) Overdue(calls []command.Call, clock int64) bool {
 		v := view{untracked: m, db: c.DB}
 		keys, _ := c.Spec.Keys(buf[:0], c.Args)
 		for _, key := range keys {
-			if e := v.find(key); e != nil && e.expiry() != 0 && m.instant().ClockOf(e.expiry()) < clock {
+			if e := v.find(key); e != nil && m.deadlineOf(e) != 0 && m.deadlineOf(e) < clock {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// deadlineOf returns when a key or one of its grants expires, on the cluster clock, or 0.
+func (m *machine) deadlineOf(e *record) int64 {
+	at := m.instant().ClockOf(e.expiry())
+	if l := e.lock(); l != nil {
+		return expiry.Earliest(at, l.holders.Expiries().First)
+	}
+	return at
 }
 
 // expireKey deletes an expired key.

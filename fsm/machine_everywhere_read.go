@@ -59,10 +59,7 @@ func (r *localRead) record(m *machine, db int, key []byte, n *dict.Item[record])
 		r.ineligible = true
 		return
 	}
-	r.Deadline = expiry.Earliest(r.Deadline, m.instant().ClockOf(n.Val.expiry()))
-	if l := n.Val.lock(); l != nil {
-		r.Deadline = expiry.Earliest(r.Deadline, l.holders.Expiries().First)
-	}
+	r.Deadline = expiry.Earliest(r.Deadline, m.deadlineOf(&n.Val))
 }
 
 // hasTimer reports whether a key belongs to a resource with a timer. A timer changes the resource's keys without a

@@ -105,7 +105,7 @@ type Position interface {
 
 // Keys reads the keys and scripts of a state.
 type Keys interface {
-	// Overdue reports whether the calls may read the value of a key that exists in this state, but whose deadline is
+	// Overdue reports whether the calls may read a key or grant that exists in this state, but whose deadline is
 	// before clock.
 	Overdue(calls []command.Call, clock int64) bool
 	// Read executes a read-only call on the current state. The caller is responsible for the state being fresh

@@ -80,6 +80,7 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		n.Must("SET", "short", "v", "PX", "5000")
 		n.Must("XADD", "stream", "1", "f", "v")
 		n.Must("PEXPIRE", "stream", "5000")
+		token := n.Must("LOCK.ACQUIRE", "delayed", "me", "5000", "DELAY", "600000").Int
 		n.RegisterWaitProposer()
 		r.AwaitConvergence()
 		s.All(status.SpaceFull)
@@ -96,6 +97,7 @@ func TestFullDiskRejectsWritesButServesReads(t *testing.T) {
 		wantNoSpace(t, err, status.SpaceFull)
 		_, err = n.Do("SET", "short", "w", "NX", "GET")
 		wantNoSpace(t, err, status.SpaceFull)
+		wantNoSpace(t, n.QueryAll(grouptest.Call("LOCK.CHECK", "delayed", fmt.Sprint(token))).Err, status.SpaceFull)
 		wantNoSpace(t, n.QueryAll(grouptest.Call("SORT_RO", "list", "GET", "s*")).Err, status.SpaceFull)
 		n.WaitFor(1, "XREAD", "BLOCK", "0", "STREAMS", "stream", "0").Want(t, err.Error())
 		for key, want := range map[string]bool{"k": true, "short": false} {

@@ -94,7 +94,7 @@ func (b *builtinScript) try() (reply resp.Value, changes, ok bool, reads []comma
 	for _, key := range keys {
 		reads = append(reads, command.KeyVersion{DB: b.call.DB, Key: key, Version: m.Version(b.call.DB, key)})
 	}
-	return reply, changes, true, reads
+	return reply, changes || b.runner.cfg.Reader.Overdue(m, []command.Call{b.call}), true, reads
 }
 
 // run serves the script like a read if it would change nothing, and otherwise proposes the well-known script.

@@ -44,6 +44,7 @@ type Queue interface {
 type Reader interface {
 	ReadIndex(clock bool, done func(error))
 	Confirm(clock bool, done func(answer.Confirmation))
+	Overdue(m fsm.State, calls []command.Call) bool
 }
 
 // Waiters holds the leader's blocked calls: see package waiters.
