@@ -11,9 +11,9 @@
 //  2. newNode constructs the parts in dependency order. It starts nothing.
 //  3. openClientPorts creates the Redis server, and opens the RESP, HTTP and Sentinel ports. Data commands get LOADING
 //     until step 6, but INFO, the probes and the metrics already answer.
-//  4. openPeerPorts opens the cluster port, refuses peers that are too old, records this start on disk, and starts
-//     telemetry. A node that is already a member also starts gossip. If the disk is full, this step waits for space in
-//     the background.
+//  4. openPeerPorts opens the cluster port, refuses peers that are too old and a second process of this node, records
+//     this start on disk, and starts telemetry. A node that is already a member also starts gossip. If the disk is
+//     full, this step waits for space in the background.
 //  5. join finds the cluster: the node resumes as a member, is admitted, or bootstraps a new cluster with the other
 //     configured nodes. It starts gossip if step 4 did not, applies the metadata that it has, and opens its replicas.
 //  6. run publishes the router. From that moment the node is running: it routes client commands, and its parts see

@@ -77,6 +77,9 @@ func (n *Node) openPeerPorts() error {
 	if err := n.ports.openMux(n.membership); err != nil {
 		return err
 	}
+	if err := n.membership.CheckTwin(n.tasks.Ctx, n.dir.saved); err != nil {
+		return err
+	}
 	if err := n.membership.CheckPeers(n.tasks.Ctx, n.dir.saved); err != nil {
 		return err
 	}

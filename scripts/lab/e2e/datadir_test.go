@@ -184,3 +184,21 @@ func TestSecondProcessRefusesLockedDataDirectory(t *testing.T) {
 		}
 	}
 }
+
+func TestCloneOfARunningNodeRefusesToStart(t *testing.T) {
+	t.Parallel()
+	c := startRegions(t, []proctest.Region{{Name: "us-east-1", Nodes: 3}})
+	original := c.Nodes()[0]
+	clone, err := original.Duplicate(true)
+	must(t, err)
+	clone.DataDir = t.TempDir()
+	must(t, clone.Configure(clone.ID, clone.Region, fmt.Sprintf("  us-east-1: [%q]\n", clone.Cluster)))
+	stop(t, original)
+	must(t, os.CopyFS(clone.DataDir, os.DirFS(original.DataDir)))
+	must(t, original.StartAndWait(within(t, timeout)))
+
+	if output := startFails(t, clone); !strings.Contains(output, "already runs at "+original.Cluster) {
+		t.Errorf("the message does not name the original:\n%s", output)
+	}
+	checkWritable(t, c.Nodes())
+}

@@ -13,10 +13,6 @@ import (
 // errRejected is returned if another node replies that this node cannot be a member.
 var errRejected = errors.New("the cluster rejects this node")
 
-// ErrTwin stops a process while another one runs as the same node, because the node could then vote twice.
-var ErrTwin = errors.New("two processes run on copies of this node's data directory: keep only one, and start a " +
-	"further node with its own name and an empty directory")
-
 // ErrReplaced is returned to a node that was removed, or whose id now belongs to another data directory.
 var ErrReplaced = fmt.Errorf("%w", errRejected)
 

@@ -128,7 +128,7 @@ func (t *table) prune(now time.Time, conflictDelay time.Duration) []Conflict {
 
 func (t *table) noteConflict(c Conflict, now time.Time) {
 	if c.Addrs[0] == c.Addrs[1] {
-		return // not a conflict but a restart: two processes cannot listen on one address
+		return // a restart, as far as gossip can tell
 	}
 	s, ok := t.conflicts[c]
 	if !ok {
