@@ -3,7 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -123,7 +123,7 @@ func TestReplacedLeaderStopsAtFirstContactWithRecoveredNode(t *testing.T) {
 		defer repeat(5*time.Millisecond, func() { publisher.Do("PUBLISH", "contact", "hello") })()
 		c.Net.HealAll()
 		listener.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := listener.Next(); errors.Is(err, os.ErrDeadlineExceeded) {
+		if _, err := listener.Next(); err != nil && !errors.Is(err, io.EOF) { // the node may close it first
 			t.Fatal(err)
 		}
 		var v resp.Value
