@@ -248,17 +248,19 @@ func (c *Cache[T]) flush(ctx context.Context, entries []*cached[T]) ([]generatio
 	ended := make([][]generationID, len(batches))
 	failed := make([]failures, len(batches))
 	forEach(len(batches), flushDepth, func(i int) {
-		merge := func(entries []*cached[T]) {
+		merge := func(entries []*cached[T]) failures {
 			batch, skipped := c.freeze(ctx, entries)
 			generations, unmerged, stalled := c.mergeFrozen(ctx, batch, false)
 			if stalled != nil {
 				stop(stalled) // fail the remaining batches immediately
 			}
-			ended[i], failed[i] = append(ended[i], generations...), slices.Concat(failed[i], skipped, unmerged)
+			ended[i] = append(ended[i], generations...)
+			return append(skipped, unmerged...)
 		}
+		// The failure of a previous stands for its entry, unless it has no changes, and so would be ErrPending.
 		previous := c.previousOf(batches[i])
-		merge(previous)
-		merge(c.notBehind(previous, batches[i])) // the failure of its previous stands for an entry
+		failed[i] = slices.DeleteFunc(merge(previous), failure.isPending)
+		failed[i] = append(failed[i], merge(c.notBehind(previous, batches[i]))...)
 	})
 	return slices.Concat(ended...), slices.Concat(failed...)
 }
@@ -275,12 +277,12 @@ func (c *Cache[T]) previousOf(entries []*cached[T]) (previous []*cached[T]) {
 	return previous
 }
 
-// notBehind returns the entries that have none of the given ones as their previous.
+// notBehind returns the entries whose previous has no changes, or is none of the given ones.
 func (c *Cache[T]) notBehind(previous, entries []*cached[T]) []*cached[T] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(entries), func(e *cached[T]) bool {
-		return e.previous != nil && slices.Contains(previous, e.previous)
+		return e.previous != nil && !e.previous.changed.IsZero() && slices.Contains(previous, e.previous)
 	})
 }
 
@@ -318,7 +320,7 @@ func (c *Cache[T]) freeze(ctx context.Context, batch []*cached[T]) (frozen []*ca
 		case e.previous != nil:
 			failed = append(failed, failure{
 				resource: c.o.Prefix + e.name,
-				err:      withOutcome(ErrNotApplied, cmp.Or(e.previous.err, stopped)),
+				err:      withOutcome(ErrNotApplied, unsafeError{cmp.Or(e.previous.err, stopped)}),
 			})
 		case stopped != nil && e.changed.IsZero():
 			failed = append(failed, failure{resource: c.o.Prefix + e.name, err: pendingError(stopped)})

@@ -198,6 +198,30 @@ func TestErrorsInAnOutageDoNotCallUnmergedUpdatesSafe(t *testing.T) {
 	}, oneNode)
 }
 
+func TestFlushFailsForAChangeBehindAnUnfinishedRelease(t *testing.T) {
+	t.Parallel()
+	withCluster(t, func(t *testing.T, c *Cluster) {
+		d := newDatabase(nil)
+		o := client.CacheOptions{BackgroundReferences: true, Soft: 2 * safeWithin, OnError: func(string, error) {}}
+		w := c.worker(t, &commitTap{}, d.update(false), o)
+		defer w.cl.Close()
+		w.set("a", "merged by a checkpoint")
+		time.Sleep(o.Soft - time.Second)
+		w.net.down.Store(true)
+		time.Sleep(3 * time.Second)
+		w.set("a", "only in memory")
+		for name, flush := range map[string]func(context.Context) error{"MergeAll": w.MergeAll, "ExpireAll": w.ExpireAll} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if err := flush(ctx); !errors.Is(err, client.ErrNotApplied) || errors.Is(err, client.ErrPending) {
+				t.Errorf("%s = %v, want only ErrNotApplied", name, err)
+			}
+			cancel()
+		}
+		w.net.down.Store(false)
+		c.Wait("both changes to be stored", func() bool { return d.events(t) == 2 })
+	}, oneNode)
+}
+
 func TestCheckpointsAcquireARemovedReferenceAgain(t *testing.T) {
 	t.Parallel()
 	withCluster(t, func(t *testing.T, c *Cluster) {
