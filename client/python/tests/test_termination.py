@@ -17,7 +17,8 @@ class TerminationTest(Case):
 
     def test_program_flushes_and_dies_of_the_signal(self) -> None:
         for behaviour in ("sleeps", "has_threads", "has_threads_and_a_socket_timeout", "catches_everything",
-                          "is_stuck_in_c", "runs_a_loop", "aggregates", "sets_while_an_aggregator_closes"):
+                          "is_stuck_in_c", "runs_a_loop", "aggregates", "sets_while_an_aggregator_closes",
+                          "is_imported_by_uvicorn"):
             self.assertEqual(self.terminate(behaviour), (-signal.SIGTERM, 10), behaviour)
 
     def test_flush_at_exit_is_not_cut_short(self) -> None:

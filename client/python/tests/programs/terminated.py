@@ -8,6 +8,7 @@ import socket
 import sys
 import threading
 import time
+import types
 from typing import Any
 
 import phonond
@@ -17,6 +18,10 @@ collection, behaviour = sys.argv[1:]
 phonond._internal.updates.checkpoints.DELAY = 600
 phonond._internal.runtime.termination.UNWIND_TIME = 0.5
 socket.setdefaulttimeout(0.1 if behaviour.endswith("socket_timeout") else None)
+captured = []
+if behaviour.endswith("uvicorn"):
+    sys.modules["uvicorn"] = types.ModuleType("uvicorn")
+    signal.signal(signal.SIGTERM, lambda number, _: captured.append(number))
 client = phonond.configure(os.environ["PHONOND_NODES"].split(), db=1)
 cache = phonond.LruCache()
 
@@ -135,6 +140,18 @@ def handles_the_first_signal() -> None:
     while not stopped.wait(0.1):  # a signal that arrives just before a wait does not interrupt it
         pass
     time.sleep(1.5)  # longer than the package would let the program live
+
+
+def is_imported_by_uvicorn() -> None:
+    """Follows uvicorn's Server.capture_signals."""
+    async def serve() -> None:
+        fill()
+        print("working")
+        while not captured:
+            await asyncio.sleep(0.01)
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        signal.raise_signal(captured[0])
+    asyncio.run(serve())
 
 
 def misses_a_signal() -> None:

@@ -38,6 +38,8 @@ QUESTIONS = 10
 
 STATUS = 128 + signal.SIGTERM
 
+_raise_signal = signal.raise_signal
+
 # Unlike signal.signal, these work in any thread, and leave Python's handler as it is. None is the default action.
 _get_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(("PyOS_getsig", ctypes.pythonapi))
 _set_c_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)(("PyOS_setsig", ctypes.pythonapi))
@@ -77,7 +79,11 @@ class Termination:
 
         The handler is inactive until watch: without the thread, a program that is blocked in C would not die.
         """
-        if self._installed or not self._possible or threading.current_thread() is not threading.main_thread():
+        if self._installed or not self._possible:
+            return
+        if "uvicorn" in sys.modules:
+            setattr(signal, "raise_signal", self._raise_again)
+        if threading.current_thread() is not threading.main_thread():
             return
         if "uwsgi" not in sys.modules and _has_default(signal.SIGTERM):
             signal.signal(signal.SIGTERM, self._handle)
@@ -87,6 +93,15 @@ class Termination:
             if _has_default(signal.SIGURG):
                 signal.signal(signal.SIGURG, self._answer)
                 _replace_wakeup_fd(-1, self._socket_pair()[1].fileno())
+
+    def _raise_again(self, number: int) -> None:
+        """Replaces signal.raise_signal. uvicorn imports the program under its own handler, and after its shutdown
+        restores the default action and raises the signal again, which would skip the flush at exit.
+        """
+        if number == signal.SIGTERM:
+            self.install()
+            self.watch()
+        _raise_signal(number)
 
     def watch(self) -> None:
         """Starts the thread and activates the handler, if that is installed. Any thread may call it."""
@@ -215,5 +230,5 @@ def _ends_child(frame: Optional[FrameType]) -> bool:
 
 def _die() -> NoReturn:
     _set_c_handler(signal.SIGTERM, None)
-    signal.raise_signal(signal.SIGTERM)
+    _raise_signal(signal.SIGTERM)
     os._exit(STATUS)  # the first process of a container cannot die of it
