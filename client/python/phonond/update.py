@@ -480,6 +480,13 @@ class Update:
         clone.__setstate__(self.decode(self._encoded())[1])
         return clone
 
+    def _unshare(self) -> None:
+        """Copies the containers of the record, which merge changes. The program may use them for other updates too."""
+        own = vars(self)
+        for name in self._kind().fields or ["doc"]:
+            if isinstance(own.get(name), attributes.CONTAINERS):
+                own[name] = attributes.unshared(own[name])
+
     def _copy_for(self, cached: Any) -> Any:
         """Returns a copy that belongs to the record of a cached update, and has its class."""
         own = self._copy() if type(self) is type(cached) else cached._converted(self._copy())

@@ -128,6 +128,21 @@ class CheckpointsTest(EventsCase):
         self.cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 34, "min": 5}])
 
+    def test_set_rejects_a_change_that_merge_cannot_take(self) -> None:
+        process = self.process()
+        self.checkpoint(self.event(process))
+        self.assertRaises(TypeError, self.cache.set, "x", self.event(process, doc={"n": None}))
+        self.checkpoint(self.event(process))
+        self.cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 2}])
+
+    def test_one_doc_may_serve_several_updates(self) -> None:
+        process, one = self.process(), {"n": 1}
+        for key in "ann", "total", "total", "total":
+            self.cache.set(key, self.event(process, _id=key, doc=one))
+        self.cache.expire_all()
+        self.assertEqual((one, sorted(doc["n"] for doc in self.docs())), ({"n": 1}, [1, 3]))
+
     def test_small_change_of_a_large_float_is_merged(self) -> None:
         def merge(update: Any, other: Any) -> None:
             update.doc = {"n": update.doc["n"] + other.doc["n"], "at": max(update.doc["at"], other.doc["at"])}

@@ -42,7 +42,10 @@ class Parts(NamedTuple):
         if self.fresh is not None:
             update._process._session.call(self.fresh.refresh, change)
         elif not change._is_empty():
-            return self._replace(fresh=change._copy_for(update))
+            fresh = change._copy_for(update)
+            if not update._is_empty():  # set must reject what merge does, or no later change could be merged
+                update._process._session.call(update._copy().merge, change)
+            return self._replace(fresh=fresh)
         return self
 
     def settled(self, update: Part) -> Tuple["Parts", bool]:
