@@ -137,7 +137,7 @@ class ServersTest(Case):
         self.assert_stored_after(self.start("rq", "worker", "--burst", "--url", self.url, self.name), 3)
 
     def test_exit_that_loses_updates_fails_unless_the_program_has_got_the_error(self) -> None:
-        for ending, status in ("exit", 1), ("child", 1), ("close", 0):
+        for ending, status in ("exit", 1), ("child", 1), ("changes_in_place", 1), ("close", 0):
             with self.subTest(ending):
                 program = self.program("loses", self.name, ending)
                 self.assertEqual(list(iter(program.line, None))[-2:], [

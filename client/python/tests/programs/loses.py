@@ -5,6 +5,7 @@ import logging
 import multiprocessing
 import os
 import sys
+import time
 from contextlib import suppress
 
 atexit.register(logging.error, "an earlier exit handler has run")
@@ -12,12 +13,25 @@ atexit.register(logging.error, "an earlier exit handler has run")
 import phonond  # noqa: E402
 
 
+class Lowest(phonond.Update):
+    def merge(self, other: "Lowest") -> None:
+        self.doc["n"] = min(self.doc["n"], other.doc["n"])
+
+    def execute(self) -> None:
+        pass
+
+
 def lose() -> None:
     global process, cache
     process, cache = phonond.Process(), phonond.LruCache()
-    update = phonond.Update(process, collection=sys.argv[1])
+    update = Lowest(process, collection=sys.argv[1], doc={"n": 1})
     cache.set("x", update)
-    update.doc["unencodable"] = object()
+    if sys.argv[2] != "changes_in_place":
+        update.doc["unencodable"] = object()
+        return
+    while cache.unmerged_age:
+        time.sleep(0.01)
+    update.doc["n"] = 2
 
 
 logging.basicConfig(stream=sys.stdout, level=logging.ERROR, format="%(message)s")

@@ -48,6 +48,7 @@ class Outbox:
         self._all: Dict[Delivery, None] = {}  # in insertion order
         self._active: Dict[Delivery, None] = {}  # deliveries that may need background work
         self.given_up: List[Delivery] = []  # deliveries with Outcome.UNKNOWN that belong to no cache
+        self._lost_at_exit: List[str] = []  # the resources of lost changes that no caller is left to hear of
         self._sealed = False  # whether close has started its final flush
 
     _forked = _reset  # the parent process owns the updates and merges them
@@ -81,8 +82,9 @@ class Outbox:
 
     def unmerged(self) -> List[str]:
         """Returns the resources of the cached updates that are not known to be merged."""
-        return list(dict.fromkeys(each.resource for each in list(self._all)
-                                  if each.cache is not None and each.outcome is None and not each.is_safe()))
+        cached = [each.resource for each in list(self._all)
+                  if each.cache is not None and each.outcome is None and not each.is_safe()]
+        return list(dict.fromkeys(cached + self._lost_at_exit))
 
     def has_work(self) -> bool:
         return not self.session.closed and bool(self._all or self.scheduler.jobs())
@@ -175,6 +177,8 @@ class Outbox:
                 failures.setdefault(each, NotAppliedError(f"older changes must be merged first: {failures[older]}"))
             elif each.lost_change is not None and each not in failures and each.finished:
                 failures[each], each.lost_change = each.lost_change, None
+                if exits.termination.exiting:
+                    self._lost_at_exit.append(each.resource)
 
     def _check_reentrance(self, deliveries: List[Delivery], failures: Failures) -> None:
         """Raises ReentrantCallError if the deliveries depend on a call that this one has interrupted."""
