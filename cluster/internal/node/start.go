@@ -77,7 +77,7 @@ func (n *Node) openPeerPorts() error {
 	if err := n.ports.openMux(n.membership); err != nil {
 		return err
 	}
-	if err := n.membership.CheckTwin(n.tasks.Ctx, n.dir.saved); err != nil {
+	if err := n.membership.CheckTwin(n.tasks.Ctx, n.dir.identity.ClusterAddr); err != nil {
 		return err
 	}
 	if err := n.membership.CheckPeers(n.tasks.Ctx, n.dir.saved); err != nil {

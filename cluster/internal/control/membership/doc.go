@@ -31,7 +31,8 @@
 //
 //   - node.json: "node", "region", "seat" (the member identity: 32 random hex digits per directory), "incarnation"
 //     (counts starts), "groups" and "dropped" (directories of current and removed replicas), "fenced" (those
-//     current ones that a recovery has fenced), "promise" (the longest lease that its replicas may have granted)
+//     current ones that a recovery has fenced), "promise" (the longest lease that its replicas may have granted),
+//     "cluster_addr" (of its last start)
 //   - cluster.json: the genesis: "state", the system state at bootstrap or join; "seed", the two secret hash seeds; for
 //     a joined node, its replicas' "numbers"
 //   - nodes.json: the address book: "version" 1, and "members" with "id", "region", "cluster_addr", "resp_addr",

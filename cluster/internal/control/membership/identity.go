@@ -25,6 +25,8 @@ type Identity struct {
 	Mark string `json:"seat"`
 	// Incarnation counts the node's starts.
 	Incarnation uint64 `json:"incarnation"`
+	// ClusterAddr is the address that the node advertised at its last start. Releases up to 0.7.0 leave it empty.
+	ClusterAddr string `json:"cluster_addr,omitempty"`
 	// Groups lists the directories of the node's replicas. A listed replica whose log is missing must not be
 	// recreated empty, because the log held the node's votes.
 	Groups []string `json:"groups,omitempty"`

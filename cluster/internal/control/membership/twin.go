@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"time"
 
 	"phonond/cluster/internal/tasks"
-	"phonond/fsm/system"
 )
 
 // ErrTwin stops a process while another one runs as the same node, because the node could then vote twice.
@@ -18,18 +18,18 @@ var ErrTwin = errors.New("two processes run on copies of this node's data direct
 // twinTimeout is how much an address that drops packets delays a start.
 const twinTimeout = time.Second
 
-// CheckTwin returns [ErrTwin] if another process answers as this node, at its address or at the one in s, which may be
-// nil. This process must not serve hellos yet, or it would find itself.
-func (m *Membership) CheckTwin(ctx context.Context, s *system.State) error {
-	self := m.Self()
-	if s == nil || !isMember(s, self) {
+// CheckTwin returns [ErrTwin] if another process answers as this node, at its address or at that of its last start.
+// This process must not serve hellos yet, or it would find itself.
+func (m *Membership) CheckTwin(ctx context.Context, lastAddr string) error {
+	if !InCluster(m.Config.DataDir) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, twinTimeout)
 	defer cancel()
-	addrs := slices.Compact([]string{self.ClusterAddr, s.Node(self.ID).ClusterAddr})
+	self := m.Self()
+	addrs := slices.Compact([]string{self.ClusterAddr, cmp.Or(lastAddr, self.ClusterAddr)})
 	return errors.Join(tasks.Map(addrs, func(addr string) error {
-		// A node learns nothing from a hello without a feature level, and admits no node of another cluster.
+		// This hello has no positions that could stop the other node, and does not get this one admitted.
 		h, err := m.exchange(ctx, addr, hello{Node: self, Cluster: "none"})
 		if err != nil || h.Node.ID != self.ID || h.Node.Identity != self.Identity {
 			return nil

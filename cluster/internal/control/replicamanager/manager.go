@@ -245,11 +245,11 @@ func (m *Manager) leaseGrant() time.Duration {
 	return m.Timing(m.region).Lease
 }
 
-// RecordStart saves the identity file with this run's start count and lease duration. Replicas may grant leader
-// leases only afterwards. An earlier run's longer lease stays on record, as it may outlast another restart.
+// RecordStart saves the identity file with this run's start count, address and lease duration. Replicas may grant
+// leader leases only afterwards. An earlier run's longer lease stays on record, as it may outlast another restart.
 func (m *Manager) RecordStart(incarnation uint64) error {
 	return m.changeIdentity(func(id *membership.Identity) {
-		id.Incarnation = incarnation
+		id.Incarnation, id.ClusterAddr = incarnation, m.Settings.ClusterAddr()
 		id.LeaseGrant = max(m.leaseGrant(), m.priorGrant).Milliseconds()
 	})
 }
