@@ -233,7 +233,6 @@ class LruCache:
 
             # Add the entry before acquiring the reference, which an interrupt would otherwise leak.
             delivery.prepare()
-            val._unshare()
             self._outboxes.add(cast(outbox.Outbox, delivery.outbox))
             with self._mu:
                 if self._entries.get(key) is not replaced:

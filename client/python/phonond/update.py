@@ -481,9 +481,9 @@ class Update:
         return clone
 
     def _unshare(self) -> None:
-        """Copies the containers of the record, which merge changes. The program may use them for other updates too."""
-        own = vars(self)
-        for name in self._kind().fields or ["doc"]:
+        """Copies the record's containers, which merge may change or adopt. Other updates may have the same ones."""
+        own, fields = vars(self), self._kind().fields
+        for name in fields - payloads.IDENTITY if fields else ["doc"]:
             if isinstance(own.get(name), attributes.CONTAINERS):
                 own[name] = attributes.unshared(own[name])
 

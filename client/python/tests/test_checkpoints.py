@@ -143,6 +143,25 @@ class CheckpointsTest(EventsCase):
         self.cache.expire_all()
         self.assertEqual((one, sorted(doc["n"] for doc in self.docs())), ({"n": 1}, [1, 3]))
 
+    def test_container_that_merge_adopts_stays_with_its_key(self) -> None:
+        def merge(update: Any, other: Any) -> None:
+            for name, items in other.doc.items():
+                if update.doc.setdefault(name, items) is not items:
+                    update.doc[name] += items
+        self.pause()
+        kind, process, both = self.kind(merge=merge), self.process(), {"l": [1]}
+        for key, doc in ("a", {}), ("b", {}), ("a", both), ("b", both), ("a", {"l": [2]}):
+            self.cache.set(key, self.event(process, kind=kind, _id=key, doc=doc))
+        self.cache.expire_all()
+        self.assertEqual(sorted(doc["l"] for doc in self.docs()), [[1], [1, 2]])
+
+    def test_program_may_change_the_doc_that_it_has_passed(self) -> None:
+        doc = {"n": 1}
+        self.cache.set("x", self.event(self.process(), doc=doc))
+        doc["n"] += 5
+        self.cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 6}])
+
     def test_small_change_of_a_large_float_is_merged(self) -> None:
         def merge(update: Any, other: Any) -> None:
             update.doc = {"n": update.doc["n"] + other.doc["n"], "at": max(update.doc["at"], other.doc["at"])}

@@ -34,5 +34,6 @@ def unshared(value: Any) -> Any:
     result: Any = copy.copy(value)
     if isinstance(value, (dict, list)):
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            result[key] = unshared(each)
+            if isinstance(each, CONTAINERS):
+                result[key] = unshared(each)
     return result

@@ -66,6 +66,7 @@ class Change(Part, Protocol):
     def _has_checkpoints(self) -> bool: ...
 
     # How it is merged
+    def _unshare(self) -> None: ...
     def _max_age_ms(self) -> int: ...
     def _complete_option(self) -> List[str]: ...
 
@@ -104,6 +105,7 @@ class Delivery:
     # Checkpoints. These are defaults, which short-lived deliveries never change.
     changed_at: Optional[float] = None  # when the oldest change was made that no checkpoint has taken
     queued = False  # whether it awaits a checkpoint
+    unshared = False  # whether the update has containers of its own. Until then, the program's variables refer to them
     parts: Optional[Parts] = None  # set once a checkpoint has taken changes
     partly_merged = False  # whether those may be in the cluster
     written: Optional[Stored] = None  # what the last checkpoint has written, unless that is large
@@ -206,12 +208,21 @@ class Delivery:
             lost, self.lost_change = self.lost_change, None
             if lost is not None:
                 raise lost
-        elif self.parts is None:
-            self.outbox.session.call(self.update.refresh, change)
+            return
+
+        change._unshare()
+        if self.parts is None:
+            self._refresh(change)
         else:
             self.parts = self.parts.added(self.update, change)
             if self.update._kind().merges_in_loop:  # get could not await the merge
                 self.show()
+
+    def _refresh(self, change: Part) -> None:
+        if not self.unshared:
+            self.update._unshare()
+            self.unshared = True
+        self.outbox.session.call(self.update.refresh, change)
 
     def _settle(self, parts: Parts) -> Parts:
         parts, lost = parts.settled(self.update)
@@ -227,7 +238,7 @@ class Delivery:
         if parts is not None and parts.unshown is not None:
             touched = self.update._touched
             self.parts = Parts(None, unsent=parts.unsent)
-            self.outbox.session.call(self.update.refresh, parts.unshown)
+            self._refresh(parts.unshown)
             self.parts = Parts(snapshot(self.update), unsent=parts.unsent)
             self.update._touched = touched
 
