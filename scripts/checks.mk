@@ -18,7 +18,7 @@ test-seeds: linked ## Runs the tests of "make test" ROUNDS times, with seeds tha
 test-processes: tools image-tools updates-tools snippets-tools linked ## Runs the end-to-end tests, which start real processes and take minutes. Installs their tools.
 	$(GO_ALL) test -tags libsqlite3 $(GO_TESTFLAGS) $(TESTFLAGS) $(PROCESSES)
 
-# Packages that start goroutines, and so run under the race detector: "make race" (and CI) runs the
+# Packages that start goroutines, and so run under the race detector: "make race" runs the
 # SHORT lists, "make check" the full ones. Tests in testing/synctest bubbles get one CPU, because
 # with more the detector itself crashes occasionally (golang/go#78156).
 RACE_SHORT = ./client/... ./redisproto/... ./cluster/internal/control/membership
@@ -41,9 +41,12 @@ RACE_SKIPPED_TESTS = \
 	EveryCommandBehindSlowScriptIsSerializable
 RACE_SKIPPED = ^Test($(subst $() ,|,$(RACE_SKIPPED_TESTS)))$$
 
-.PHONY: race
-race: ## Runs the shorter concurrent tests under the race detector.
+.PHONY: race-clients
+race-clients: ## Runs the tests of the Go client, the Redis server and membership under the race detector.
 	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) $(RACE_SHORT)
+
+.PHONY: race
+race: race-clients ## Runs the shorter concurrent tests under the race detector.
 	$(GO) test -race $(GO_TESTFLAGS) $(TESTFLAGS) -cpu 1 -skip '$(RACE_SKIPPED)' \
 		$(filter-out $(RACE_SKIPPED_PACKAGES),$(shell $(GO) list $(RACE_SHORT_IN_BUBBLES)))
 
