@@ -267,6 +267,12 @@ class JobsTest(EventsCase):
         self.assertEqual(list(map(len, self.flush_batch(70, lambda ids: None))), [32, 32, 6])
         self.assertEqual(self.stored(), {"n": 70})
 
+    def test_record_that_is_queued_twice_is_stored_once(self) -> None:
+        submit = executor.Executor.submit
+        with mock.patch.object(executor.Executor, "submit", lambda queue, tasks: submit(queue, 2 * tasks)):
+            self.flush_batch(5, lambda ids: None)
+        self.assertEqual([doc["n"] for doc in self.docs()], [1] * 5)
+
     def test_failed_batch_is_bisected(self) -> None:
         for error, state in (phonond.PermanentError(), b"dead"), (OSError(), b"backoff"):
             self.name = "test." + uuid.uuid4().hex

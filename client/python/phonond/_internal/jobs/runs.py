@@ -48,7 +48,7 @@ class Run:
     def __init__(self, session: Session, tasks: List[Task], inline: bool) -> None:
         assert tasks[0].handler is not None
         self.session = session
-        self.tasks = tasks
+        self.tasks = list(dict.fromkeys(tasks))  # two threads may have queued one, and a claim takes a mutex twice
         self.policy = tasks[0].handler.policy
         self.created = self.began = now()  # began is the start of the current call of the handler
         self.cancellable = False  # whether the handler is a coroutine, which ends at its deadline
