@@ -297,7 +297,7 @@ class LruCache:
         """Merges an update into an entry. Returns False if the entry is in use or being flushed."""
         claim = Claim()
         with claim.running:
-            if not entry.mutex.take(claim) or entry.outcome is not None:
+            if not entry.mutex.take(claim) or entry.ending_elsewhere() or entry.outcome is not None:
                 return False
             entry.cache = self
             if entry.outbox.session.closed:  # its process failed to flush it on close
@@ -311,6 +311,8 @@ class LruCache:
 
             entry.raised = False
             self._touch(entry)
+            if entry.changed_at is None:  # first, so that a checkpoint that misses the mutex queues the entry again
+                entry.changed_at = now()
             self._checkpoints.schedule(entry)
             entry.add(val)
             if entry.update is not val:
@@ -567,16 +569,21 @@ def _update_of(entry: Delivery) -> Update:
 
 
 def _shown(entry: Delivery) -> Update:
-    """Returns an entry's update, once that has all its changes."""
+    """Returns an entry's update, once that has all its changes, and containers that no merge replaces."""
     backoff = None
-    while entry.parts is not None and entry.parts.hidden and entry.outcome is None:
+    while entry.outcome is None:
+        hidden = entry.parts is not None and entry.parts.hidden
+        if entry.unshared and not hidden:
+            break
         claim = Claim()
         with claim.running:
             if entry.mutex.take(claim):
-                entry.show()
+                entry.unshare()
+                if hidden:
+                    entry.show()
                 break
         backoff = backoff or Backoff(entry.outbox.session.wait_limit, 0.0001, 0.05)
-        if entry.mutex.taken_by_caller() or not backoff.sleep():
+        if not hidden or entry.mutex.taken_by_caller() or not backoff.sleep():
             break
     return _update_of(entry)
 

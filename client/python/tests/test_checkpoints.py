@@ -162,6 +162,16 @@ class CheckpointsTest(EventsCase):
         self.cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 6}])
 
+    def test_doc_from_get_stays_that_of_the_cached_update(self) -> None:
+        self.pause()
+        process = self.process()
+        self.cache.set("x", self.event(process))
+        doc = self.cache.get("x").doc
+        self.cache.set("x", self.event(process))
+        doc["n"] += 5
+        self.cache.expire_all()
+        self.assertEqual(self.docs(), [{"n": 7}])
+
     def test_small_change_of_a_large_float_is_merged(self) -> None:
         def merge(update: Any, other: Any) -> None:
             update.doc = {"n": update.doc["n"] + other.doc["n"], "at": max(update.doc["at"], other.doc["at"])}

@@ -4,13 +4,14 @@ import json
 import pickle
 import subprocess
 import sys
+import threading
 from typing import Any, List
 
 import phonond
 from phonond import fields
 
 from .events import Events, EventsCase
-from .harness import PACKAGE, nodes
+from .harness import PACKAGE, TIMEOUT, nodes
 
 
 class OwnPickle(Events):
@@ -85,6 +86,26 @@ class PhononTest(EventsCase):
         cache.set("x", self.event(self.process(), kind=Logs))
         cache.expire_all()
         self.assertEqual((ended, self.docs(), len(cache)), (["x"], [{"n": 1}], 0))
+
+    def test_other_threads_wait_for_an_end_session_that_stores_the_update(self) -> None:
+        stored: List[int] = []
+        threads: List[threading.Thread] = []
+
+        class Stores(Events):
+            def end_session(self, block: bool = True) -> None:
+                stored.append(self.doc["n"])
+                if len(stored) == 1:
+                    threads.append(threading.Thread(target=other))
+                    threads[0].start()
+                    threads[0].join(0.2)  # it would end by then if it did not wait
+        process, cache = self.process(), phonond.LruCache()
+        for other, want in (cache.expire_all, [1]), (lambda: cache.set("x", self.event(process, kind=Stores)), [1, 1]):
+            stored.clear()
+            cache.set("x", self.event(process, kind=Stores))
+            cache.expire_all()
+            threads.pop().join(TIMEOUT)
+            cache.expire_all()
+            self.assertEqual(stored, want)
 
     def test_force_expiry_executes_despite_other_references(self) -> None:
         self.event(self.process(), init_cache=True)

@@ -374,9 +374,11 @@ class Scheduler:
         while held := [job for job in self.jobs() if job.task is not None and job.due <= now()]:
             self.executor.cancel(float("inf"))
             late = now() >= end
-            for task in (job.task for job in held):
-                if task is not None and (late or task.queued_at is None) and not task.mutex.taken():
-                    task.finish(Verdict.RETURNED)
+            claim = Claim()
+            with claim.running:
+                for task in (job.task for job in held):
+                    if task is not None and (late or task.queued_at is None) and task.mutex.take(claim):
+                        task.finish(Verdict.RETURNED)
 
             try:
                 if not self._step(held, _Mode.WAIT):

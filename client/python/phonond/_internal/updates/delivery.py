@@ -16,7 +16,7 @@ from ...reference import Reference
 from ..jobs.job import Handler, Job, Purpose
 from ..jobs.scheduler import Scheduler
 from ..records.records import AUXILIARY_SUFFIXES, ESCAPE, Classes
-from ..runtime.claims import Mutex
+from ..runtime.claims import Claim, Mutex
 from ..runtime.clock import now
 from ..sessions.session import Session
 from ..transport import replies
@@ -105,7 +105,6 @@ class Delivery:
     # Checkpoints. These are defaults, which short-lived deliveries never change.
     changed_at: Optional[float] = None  # when the oldest change was made that no checkpoint has taken
     queued = False  # whether it awaits a checkpoint
-    unshared = False  # whether the update has containers of its own. Until then, the program's variables refer to them
     parts: Optional[Parts] = None  # set once a checkpoint has taken changes
     partly_merged = False  # whether those may be in the cluster
     written: Optional[Stored] = None  # what the last checkpoint has written, unless that is large
@@ -114,6 +113,9 @@ class Delivery:
     previous: Optional["Delivery"] = None
     whole: Optional["Delivery"] = None  # for a part, the delivery that it was taken from
     must_join = False  # whether it should rather fail than start a record of its own
+
+    unshared = False  # whether the update has containers of its own. Until then, the program's variables refer to them
+    ending: Optional[Mutex] = None  # held around an overridden end_session, which may take the other mutex
 
     def __init__(self, update: Change, outbox: Sender) -> None:
         self.update = update
@@ -162,6 +164,19 @@ class Delivery:
         """Whether it takes no changes until the cluster has answered."""
         return self.frozen or self.sending and self.mutex.taken()
 
+    def begin_ending(self, outer: Claim) -> bool:
+        """Reserves the update for its overridden end_session, which may store it as it is."""
+        claim = Claim()
+        with claim.running:
+            if not self.mutex.take(claim):
+                return False
+            if self.ending is None:
+                self.ending = Mutex()
+            return self.ending.take(outer)
+
+    def ending_elsewhere(self) -> bool:
+        return self.ending is not None and self.ending.taken() and not self.ending.taken_by_caller()
+
     def check_process(self) -> None:
         if self.pid != os.getpid():
             raise LostError(f"{self.update.resource_id} belongs to the parent process and cannot be used after fork")
@@ -201,8 +216,6 @@ class Delivery:
 
     def add(self, change: Change) -> None:
         """Merges a change into the update."""
-        if self.changed_at is None:
-            self.changed_at = now()
         if change is self.update:  # the application has changed the object itself
             self.show()
             lost, self.lost_change = self.lost_change, None
@@ -218,10 +231,13 @@ class Delivery:
             if self.update._kind().merges_in_loop:  # get could not await the merge
                 self.show()
 
-    def _refresh(self, change: Part) -> None:
+    def unshare(self) -> None:
         if not self.unshared:
             self.update._unshare()
             self.unshared = True
+
+    def _refresh(self, change: Part) -> None:
+        self.unshare()
         self.outbox.session.call(self.update.refresh, change)
 
     def _settle(self, parts: Parts) -> Parts:

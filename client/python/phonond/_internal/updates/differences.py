@@ -3,9 +3,12 @@
 import copy
 from typing import Any, List, Optional, Protocol, Tuple
 
-from ...exceptions import EncodingError
+from ...exceptions import EncodingError, NotAppliedError
+from ..jobs.scheduler import reentrant
 from ..records.payloads import State
 from ..records.subtraction import equal, remainder
+from ..runtime.claims import Claim
+from ..runtime.clock import Backoff
 from .delivery import Change, Delivery, Goal
 from .outbox import raise_first
 
@@ -24,6 +27,19 @@ def late_changes(update: Forced) -> List[Delivery]:
     """Returns the deliveries for what was changed after force_expiry had merged the update."""
     if not update._merged_by_force():
         return []
+    assert update._delivery is not None
+    mutex, backoff = update._delivery.mutex, Backoff(update._delivery.outbox.session.wait_limit, 0.001, 0.05)
+    claim = Claim()
+    with claim.running:
+        while not mutex.take(claim):  # two flushes would each merge the difference
+            if mutex.taken_by_caller():
+                raise reentrant()
+            if not backoff.sleep():
+                raise NotAppliedError(f"another thread is working on {update.resource_id}")
+        return _late_changes(update)
+
+
+def _late_changes(update: Forced) -> List[Delivery]:
     assert update._delivery is not None and update._delivery.snapshot is not None
     rest, merged = update._remainder or (None, update._delivery.snapshot)
     found = [] if rest is None else [rest._current_delivery()]

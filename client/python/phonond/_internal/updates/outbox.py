@@ -369,21 +369,40 @@ def expire(deliveries: Sequence[Delivery], goal: Goal) -> Failures:
     for each in deliveries:
         if each.cache is not None and each.outcome is None and each.update._ends_itself():
             try:
-                each.merge_only = goal in (Goal.TRY, Goal.MERGE)
-                each.update.end_session()
+                if not _end_session(each, goal):
+                    continue
             except ReentrantCallError:
                 raise
             except Exception as error:
                 failures[each] = error
                 continue
-            finally:
-                each.merge_only = False
-            each.withdraw()  # in case the override did not call Update.end_session
         groups.setdefault(each.outbox, []).append(each)
 
     for outbox, group in groups.items():
         failures.update(outbox.flush(group, goal))
     return failures
+
+
+def _end_session(delivery: Delivery, goal: Goal) -> bool:
+    """Calls an overridden end_session. Returns False if it leaves that to another call."""
+    claim = Claim()
+    with claim.running:
+        backoff = Backoff(delivery.outbox.session.wait_limit, 0.001, 0.05)
+        while delivery.outcome is None and not delivery.begin_ending(claim):
+            if goal is Goal.TRY or delivery.ending is not None and delivery.ending.taken_by_caller():
+                return False
+            if delivery.mutex.taken_by_caller():
+                raise reentrant()
+            if not backoff.sleep():
+                raise UnknownOutcomeError(f"another thread has not finished the end_session of {delivery.resource}")
+        if delivery.outcome is None:
+            try:
+                delivery.merge_only = goal in (Goal.TRY, Goal.MERGE)
+                delivery.update.end_session()
+            finally:
+                delivery.merge_only = False
+            delivery.withdraw()  # in case the override did not call Update.end_session
+    return True
 
 
 def report(failures: Failures) -> None:
