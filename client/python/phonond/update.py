@@ -341,6 +341,7 @@ class Update:
         if kind.fields is None:
             fields = payloads.field_names(self)
             kind.unstored = self._unstored_attribute(fields)
+            kind.merged_fields = tuple(fields - payloads.IDENTITY) or ("doc",)
             kind.fields = fields or None  # last, because other threads then skip the check
         if kind.unstored is not None:
             raise ConfigError(
@@ -482,9 +483,9 @@ class Update:
 
     def _unshare(self) -> None:
         """Copies the record's containers, which merge may change or adopt. Other updates may have the same ones."""
-        own, fields = vars(self), self._kind().fields
-        for name in fields - payloads.IDENTITY if fields else ["doc"]:
-            if isinstance(own.get(name), attributes.CONTAINERS):
+        own = vars(self)
+        for name in self._kind().merged_fields:
+            if name in own:
                 own[name] = attributes.unshared(own[name])
 
     def _copy_for(self, cached: Any) -> Any:

@@ -11,6 +11,7 @@ from uuid import UUID
 CONTAINERS = dict, list, set, deque, bytearray
 
 _SCALARS = str, bytes, bytearray, Number, type(None), date, time, timedelta, UUID, Enum
+_FLAT = frozenset((str, int, float, bool, type(None)))
 
 
 def is_plain(value: Any) -> bool:
@@ -29,6 +30,8 @@ def plain_copies(attributes: Dict[str, Any]) -> Dict[str, Any]:
 
 def unshared(value: Any) -> Any:
     """Copies containers, but not the objects in them, which may be messages to acknowledge."""
+    if type(value) is dict and _FLAT.issuperset(map(type, value.values())):  # set copies most docs
+        return value.copy()
     if not isinstance(value, CONTAINERS):
         return value
     result: Any = copy.copy(value)

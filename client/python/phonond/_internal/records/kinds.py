@@ -56,6 +56,7 @@ class Kind:
         self.background = _option(cls, "background_references", False) is True
         self.named = _is_named(cls)
         self.fields: Optional[FrozenSet[str]] = None  # the fields of the first update, once there is one
+        self.merged_fields: Tuple[str, ...] = ("doc",)  # those of them that do not just name the record
         self.unstored: Optional[str] = None  # an attribute of that update that merge combines, but is no field
         self.has_cache_hook = cls.cache is not base.cache and _takes_no_arguments(cls, "cache")
         self.has_codec = any(inspect.getattr_static(cls, name) is not vars(base)[name] for name in ("encode", "decode"))
