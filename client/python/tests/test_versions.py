@@ -259,6 +259,7 @@ class VersionsTest(EventsCase):
 
     def test_pipelines_are_packed_as_by_redis_py(self) -> None:
         commands = [("CONFIG GET", "é", b"\r\n", 7, -1.5, memoryview(b"x"), "y" * 9000), (b"PING",)] * 20
+        commands.insert(3, ("CLIENT SETNAME", "z" * packing.CHUNK_BYTES))
         with self.client._pool.link() as link:
             self.assertEqual(b"".join(packing.pack(link._connection, commands)),
                              b"".join(link._connection.pack_commands(commands)))

@@ -3,9 +3,7 @@
 from typing import Any, List, Sequence
 
 from redis.connection import Connection
-
-# Shorter pipelines of shorter commands are left to redis-py, which avoids copying large values.
-SHORTEST_PIPELINE, SHORTEST_COMMAND = 16, 256
+from redis.utils import HIREDIS_AVAILABLE
 
 # A socket's timeout applies to each chunk, so a chunk ends after this many bytes.
 CHUNK_BYTES = 64 << 10
@@ -13,7 +11,7 @@ CHUNK_BYTES = 64 << 10
 
 def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[bytes]:
     """Returns the same bytes as connection.pack_commands, in chunks."""
-    if len(commands) < SHORTEST_PIPELINE and all(len(command) < SHORTEST_COMMAND for command in commands):
+    if HIREDIS_AVAILABLE:  # it is faster, and ignores the option encoding, so all commands must go through it
         return list(connection.pack_commands(commands))
     encoder = connection.encoder
     encoding = encoder.encoding
@@ -33,7 +31,13 @@ def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[byte
             elif kind is int:
                 words.append(b"%d" % each)
             else:
-                words.append(bytes(encoder.encode(each)))
+                words.append(encoder.encode(each))
+
+        if max(map(len, words)) >= CHUNK_BYTES:  # redis-py avoids copying large values
+            chunks += [b"".join(parts), *connection.pack_command(*words)]
+            parts = []
+            size = 0
+            continue
 
         packed = b"*%d\r\n%b" % (len(words), b"".join([b"$%d\r\n%b\r\n" % (len(each), each) for each in words]))
         parts.append(packed)
