@@ -28,6 +28,9 @@ SHARE = 0.12
 # A program is busy while it computes, or waits for references, for more than this share of SAMPLE_TIME seconds.
 BUSY, SAMPLE_TIME = 0.4, 0.05
 
+# The length of a pipeline while the program is busy, which all but stands still until that is merged.
+BUSY_BATCH = 250
+
 # These errors are no failures of the update, whose flush can still succeed.
 _UNREPORTED = (*TRANSIENT, ClosedError, NotAcquiredError, merging.CannotJoinError)
 
@@ -36,6 +39,7 @@ class Checkpoints:
     def __init__(self) -> None:
         self.waited = 0.0  # roughly how many seconds set has spent acquiring references
         self._queue: Deque[Tuple[float, Delivery]] = deque()  # each entry with the time at which it is due
+        self._batch = BUSY_BATCH  # the length of the next pipeline
         self._thread = Background("checkpoints", self._work)
 
     def schedule(self, entry: Delivery) -> None:
@@ -60,15 +64,17 @@ class Checkpoints:
                     self.schedule(each)
         outbox.report({each: error for each, error in failures.items() if not isinstance(error, _UNREPORTED)})
 
-        self._give_way((time.thread_time() - began) * (1 / SHARE - 1))
+        busy = self._give_way((time.thread_time() - began) * (1 / SHARE - 1))
+        self._batch = BUSY_BATCH if busy else merging.BATCH
         return self._queue[0][0] - now() if self._queue else None
 
-    def _give_way(self, seconds: float) -> None:
-        """Pauses for up to that long, while the program's other threads are busy.
+    def _give_way(self, seconds: float) -> bool:
+        """Pauses for up to that long, while the program's other threads are busy. Returns whether they were.
 
         It pauses twice as long for a program that waits for references, because that also waits while the cluster
         merges a checkpoint.
         """
+        busy = False
         while seconds > 0:
             began, used, waited = now(), time.process_time(), self.waited
             time.sleep(min(seconds, SAMPLE_TIME))
@@ -78,13 +84,15 @@ class Checkpoints:
             elif time.process_time() - used > BUSY * took:
                 seconds -= took
             else:
-                return
+                break
+            busy = True
+        return busy
 
     def _due(self) -> List[Delivery]:
         """Takes a pipeline of entries from the queue."""
         entries: List[Delivery] = []
         until = now() + WINDOW
-        while self._queue and len(entries) < merging.BATCH and self._queue[0][0] <= until:
+        while self._queue and len(entries) < self._batch and self._queue[0][0] <= until:
             _, entry = self._queue.popleft()
             entry.queued = False
             if entry.outcome is None and not entry.outbox.session.closed:
