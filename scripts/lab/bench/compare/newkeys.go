@@ -100,7 +100,8 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Println("| Zipf on 100,000 keys | cache | events/s into the cache | until stored | records per 1,000 events |\n|---|---|--:|--:|--:|")
+	fmt.Println("| Zipf on 100,000 keys | cache | events/s into the cache | until stored | records per 1,000 events | of the release's events/s |")
+	fmt.Println("|---|---|--:|--:|--:|--:|")
 	defer fmt.Println()
 	for _, client := range []string{rig.Go, rig.Python} {
 		for _, cache := range []struct{ name, flag string }{
@@ -114,9 +115,10 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 			}
 			events := fmt.Sprintf("-events=%.0f", trial.burst*d.Seconds())
 			var taken, sustained, records [2][]float64
-			for range o.rounds {
-				for i, v := range versions {
-					r, err := v.measure(ctx, client, leader.Addr(), d, "-zipf", zipfKeys, cache.flag, events)
+			for round := range o.rounds {
+				for turn := range versions {
+					i := (round + turn) % len(versions) // they take turns at going first
+					r, err := versions[i].measure(ctx, client, leader.Addr(), d, "-zipf", zipfKeys, cache.flag, events)
 					if err != nil {
 						return err
 					}
@@ -124,13 +126,27 @@ func (s *servers) compareZipf(ctx context.Context, o options) error {
 					records[i] = append(records[i], r.records)
 				}
 			}
+			var ratios [2]string
+			if len(versions) > 1 {
+				ratios[0] = ratioByRound(taken[0], taken[1])
+			}
 			for i, v := range versions {
-				fmt.Printf("| %s | %s | %.0f | %.0f | %.2f |\n", clientLabel(client, v.release), cache.name,
-					middle(taken[i]), middle(sustained[i]), middle(records[i]))
+				fmt.Printf("| %s | %s | %.0f | %.0f | %.2f | %s |\n", clientLabel(client, v.release), cache.name,
+					middle(taken[i]), middle(sustained[i]), middle(records[i]), ratios[i])
 			}
 		}
 	}
 	return nil
+}
+
+// ratioByRound returns the median and the range of the rounds' ratios. Unlike a ratio of medians, it compares only
+// neighbouring runs, so a machine whose speed drifts affects both alike.
+func ratioByRound(ours, theirs []float64) string {
+	ratios := make([]float64, len(ours))
+	for i := range ours {
+		ratios[i] = ours[i] / theirs[i]
+	}
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", middle(ratios), slices.Min(ratios), slices.Max(ratios))
 }
 
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
