@@ -139,7 +139,11 @@ func (m *machine) Overdue(calls []command.Call, clock int64) bool {
 		v := view{untracked: m, db: c.DB}
 		keys, _ := c.Spec.Keys(buf[:0], c.Args)
 		for _, key := range keys {
-			if e := v.find(key); e != nil && m.deadlineOf(e) != 0 && m.deadlineOf(e) < clock {
+			e := v.find(key)
+			if e == nil {
+				continue
+			}
+			if at := m.deadlineOf(e); at != 0 && at < clock {
 				return true
 			}
 		}
