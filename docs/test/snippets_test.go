@@ -42,7 +42,7 @@ var snippets = map[string]map[string]int{
 	"operate/backup.md":          {bySnippets: 2},
 	"operate/deploy.md":          {byDeploy: 4, bySnippets: 1},
 	"operate/install.md":         {byDeploy: 1, byPublished: 1},
-	"operate/kubernetes.md":      {byChart: 15},
+	"operate/kubernetes.md":      {byChart: 14},
 	"operate/load-balancer.md":   {byDeploy: 1},
 	"operate/mirror.md":          {byPhononctl: 2, bySnippets: 1},
 	"operate/monitoring.md":      {bySnippets: 1},

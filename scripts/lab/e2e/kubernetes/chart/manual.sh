@@ -56,7 +56,6 @@ test_the_manual_installs_adds_a_region_grows_and_shrinks() {
 	expect_budgets phonond:8
 
 	follow 'Shrink a region'
-	follow 'Shrink a region' 2
 	expect_budgets phonond:6
 	expect_one_eviction phonond-{0,1}
 }
