@@ -2,6 +2,7 @@
 
 import copy
 import os
+import time
 from functools import partial
 from numbers import Real
 from pickle import PickleError
@@ -374,8 +375,13 @@ class Update:
     def _current_delivery(self) -> Delivery:
         if self._id is None:
             raise TypeError("an update needs an _id, or must be added to an LruCache")
-        delivery = self._delivery
-        return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
+        mutex = self._process._outbox.creating
+        claim = Claim()
+        with claim.running:
+            while not mutex.take(claim) and not mutex.taken_by_caller():  # two deliveries would each merge the change
+                time.sleep(0.0001)
+            delivery = self._delivery
+            return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
 
     def _delivery_of_change(self) -> Delivery:
         """Returns the delivery that carries this update's change. A second delivery would count it twice."""

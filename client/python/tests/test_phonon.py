@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 from typing import Any, List
+from unittest import mock
 
 import phonond
 from phonond import fields
@@ -106,6 +107,21 @@ class PhononTest(EventsCase):
             threads.pop().join(TIMEOUT)
             cache.expire_all()
             self.assertEqual(stored, want)
+
+    def test_threads_that_end_one_update_merge_it_once(self) -> None:
+        update = self.event(self.process())
+        other = threading.Thread(target=update.end_session)
+        create = Events._new_delivery
+
+        def create_slowly(self: Events) -> Any:
+            if other.ident is None:
+                other.start()
+                other.join(0.2)  # it would end by then if it did not wait
+            return create(self)
+        with mock.patch.object(Events, "_new_delivery", create_slowly):
+            update.end_session()
+        other.join(TIMEOUT)
+        self.assertEqual(self.docs(), [{"n": 1}])
 
     def test_force_expiry_executes_despite_other_references(self) -> None:
         self.event(self.process(), init_cache=True)
