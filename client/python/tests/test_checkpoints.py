@@ -172,6 +172,14 @@ class CheckpointsTest(EventsCase):
         self.cache.expire_all()
         self.assertEqual(self.docs(), [{"n": 7}])
 
+    def test_lists_in_a_tuple_may_serve_several_updates(self) -> None:
+        kind = self.kind(merge=lambda update, other: update.doc["seen"][0].extend(other.doc["seen"][0]))
+        process, one = self.process(), {"seen": (["a"],)}
+        for _ in range(3):
+            self.cache.set("x", self.event(process, kind=kind, doc=one))
+        self.cache.expire_all()
+        self.assertEqual((one, self.docs()), ({"seen": (["a"],)}, [{"seen": (["a"] * 3,)}]))
+
     def test_small_change_of_a_large_float_is_merged(self) -> None:
         def merge(update: Any, other: Any) -> None:
             update.doc = {"n": update.doc["n"] + other.doc["n"], "at": max(update.doc["at"], other.doc["at"])}

@@ -32,11 +32,13 @@ def unshared(value: Any) -> Any:
     """Copies containers, but not the objects in them, which may be messages to acknowledge."""
     if type(value) is dict and _FLAT.issuperset(map(type, value.values())):  # set copies most docs
         return value.copy()
+    if type(value) is tuple:
+        return tuple(map(unshared, value))
     if not isinstance(value, CONTAINERS):
         return value
     result: Any = copy.copy(value)
     if isinstance(value, (dict, list)):
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            if isinstance(each, CONTAINERS):
+            if type(each) not in _FLAT:
                 result[key] = unshared(each)
     return result
