@@ -67,7 +67,8 @@ const EventIndexes = Allowances
 
 // releases holds the first release that supports each level. Only the highest level may lack one.
 var releases = map[int]string{
-	Deferrals: "0.7.0",
+	Deferrals:  "0.7.0",
+	Allowances: "0.8.0",
 }
 
 // Release returns the first release that supports a level from [Lowest] on, or "" if there is none.
