@@ -436,7 +436,7 @@ class Update:
         return ["COMPLETE"] if forced or now() - self._began >= self.hard_session else []
 
     def _check_mergeable(self) -> int:
-        """Raises an error if the update cannot be merged as it is. Returns the size of its encoding."""
+        """Raises an error if the update cannot be merged as it is. Returns at least the size of its encoding."""
         size, client = self._checked_size(), self._process._session.client
         if size > client.accepted_size:
             client.check_size(self.resource_id, size)
@@ -450,7 +450,9 @@ class Update:
             raise ClosedError("the process is closed")
         if self._writes_itself() or self._is_empty():
             return 0
-        return len(self.encode())
+        if self.pickled or self._kind().has_codec:
+            return len(self.encode())
+        return documents.measure(type(self).__name__, self.__getstate__())
 
     def _to_payload(self) -> bytes:
         if self._writes_itself():

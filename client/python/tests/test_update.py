@@ -4,9 +4,10 @@ import os
 import pickle
 import threading
 import time
+import unittest
 
 import phonond
-from phonond._internal.records import pickles
+from phonond._internal.records import documents, pickles
 from phonond.fields import ListAppend, SetAppend, Sum, WindowedList
 
 from .harness import Case, until
@@ -145,3 +146,18 @@ class UpdateTest(Case):
         self.assertEqual(complete, [(self.name, 6, 1.5, [0, 1, 2], {0, 1}, [(1, "p"), (2, "p")])])
         with self.assertRaisesRegex(phonond.ConfigError, "id is a required field"):
             Visit(pages=1)
+
+
+class SizeTest(unittest.TestCase):
+    def test_measure_is_never_below_the_size_and_exact_for_large_records(self):
+        for value in False, None, -2 ** 31, 10 ** 99, -1.2345678901234567e-300, "\x01" * 50, "\U0001f600", {}, [], (1,):
+            for count in 1, 10, 2000:
+                state = {"doc": [value] * count}
+                size, measured = len(documents.dumps("É", state)), documents.measure("É", state)
+                self.assertLessEqual(size, measured, value)
+                self.assertLessEqual(measured, max(size, 6 << 10), value)
+
+    def test_measure_rejects_a_list_that_contains_itself(self):
+        cycle = []
+        cycle += [cycle, cycle]
+        self.assertRaisesRegex(phonond.EncodingError, "contains itself", documents.measure, "U", {"doc": cycle})

@@ -13,6 +13,7 @@ import copy
 import datetime
 import enum
 import json
+import marshal
 import sys
 import uuid
 import zoneinfo
@@ -27,6 +28,12 @@ State = Dict[str, Any]
 _TYPES, _PLAIN = "__types__", "__plain__"
 _PLAIN_END = b',"__plain__":true}'
 _SCALARS = frozenset((str, int, float, bool, type(None)))
+
+# No byte of marshal's encoding takes more bytes in JSON than a control character does.
+_EXPANSION = len("\\u0001")
+
+# The size up to which measure returns a bound. That stays far below any limit of a node, or of an integer's digits.
+_SMALL = 1024
 _SEQUENCES = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
 _MAPPINGS: Dict[str, Any] = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
 _FACTORIES = {kind.__name__: kind for kind in (int, float, str, list, set, dict, Counter, Decimal)}  # for defaultdict
@@ -65,6 +72,22 @@ def dumps(name: str, state: State) -> bytes:
                                 "Convert the value, or define encode and decode") from None
     record[_TYPES] = types
     return _to_json(record).encode()
+
+
+def measure(name: str, state: State) -> int:
+    """Returns the size of what dumps returns, or raises its error. For a small record, it returns an upper bound.
+
+    A cache measures every update, and dumps would take a third of its time.
+    """
+    try:
+        exact = _exact(state)
+    except RecursionError:
+        exact = False
+    if not exact:
+        return len(dumps(name, state))
+    record = {"class": name, **state, _TYPES: {}}
+    size = len(marshal.dumps(record, 2))  # later versions write a repeated object only once
+    return size * _EXPANSION if size <= _SMALL else len(_to_json(record))
 
 
 def loads(data: bytes, default_name: str) -> Tuple[str, State]:
