@@ -2,7 +2,6 @@
 
 import copy
 import os
-import time
 from functools import partial
 from numbers import Real
 from pickle import PickleError
@@ -100,6 +99,7 @@ class Update:
     _sent_by_force = False  # whether force_expiry sent the change before the update was put into a cache
     _state_when_empty: Optional[Dict[str, Any]] = None  # the state after the change was merged early and cleared
     _remainder: Optional[Tuple["Update", Dict[str, Any]]] = None  # the change since force_expiry, and the state with it
+    _delivery: Optional[Delivery] = None  # an instance without one must lack the attribute: see _current_delivery
     _cached_kind: Optional[Kind] = None
 
     def __init__(
@@ -137,7 +137,8 @@ class Update:
         self._process = given if isinstance(given, Process) else given.sync
         self._block = block
         self._pid = os.getpid()
-        self._delivery: Optional[Delivery] = None
+        if self._delivery is not None:  # __init__ is called again
+            self._forget_delivery()
         self._forced = False
         self._began = self._touched = now()
         # The last payload that cache wrote, and its source.
@@ -281,9 +282,7 @@ class Update:
                 # What force_expiry has merged must not count again, unless the application has cleared it.
                 holds_merged_change = self._merged_by_force() and getattr(self, "doc", True)
                 if not holds_merged_change:
-                    self._delivery = None
-                    self._remainder = None
-                    self._sent_by_force = False
+                    self._forget_delivery()
 
         self._touched = now()
         self._carrier = None
@@ -375,13 +374,11 @@ class Update:
     def _current_delivery(self) -> Delivery:
         if self._id is None:
             raise TypeError("an update needs an _id, or must be added to an LruCache")
-        mutex = self._process._outbox.creating
-        claim = Claim()
-        with claim.running:
-            while not mutex.take(claim) and not mutex.taken_by_caller():  # two deliveries would each merge the change
-                time.sleep(0.0001)
-            delivery = self._delivery
-            return self._new_delivery() if delivery is None or delivery.outcome is Outcome.WITHDRAWN else delivery
+        # Two deliveries would each merge the change. setdefault is atomic among threads and signal handlers.
+        delivery = self._delivery or vars(self).setdefault("_delivery", Delivery(self, self._process._outbox))
+        if delivery.outcome is Outcome.WITHDRAWN:
+            delivery = self._delivery = vars(delivery).setdefault("successor", Delivery(self, self._process._outbox))
+        return cast(Delivery, delivery)
 
     def _delivery_of_change(self) -> Delivery:
         """Returns the delivery that carries this update's change. A second delivery would count it twice."""
@@ -393,6 +390,11 @@ class Update:
             self._remainder = None
         self._delivery = Delivery(self, self._process._outbox)
         return self._delivery
+
+    def _forget_delivery(self) -> None:
+        vars(self).pop("_delivery", None)
+        self._remainder = None
+        self._sent_by_force = False
 
     def _ends_itself(self) -> bool:
         return type(self).end_session is not Update.end_session
@@ -473,7 +475,8 @@ class Update:
     def _make_clone(self: T, deep: bool = False) -> T:
         clone = type(self).__new__(type(self))
         clone.__dict__.update(self.__dict__)
-        clone._delivery = clone._last_written = clone._state_when_empty = clone._remainder = None
+        vars(clone).pop("_delivery", None)
+        clone._last_written = clone._state_when_empty = clone._remainder = None
         if deep:
             local = self._local_names()
             clone.__dict__.update({name: attributes.unshared(value) if name in local else copy.deepcopy(value)

@@ -10,6 +10,7 @@ from unittest import mock
 
 import phonond
 from phonond import fields
+from phonond._internal.updates.delivery import Delivery
 
 from .events import Events, EventsCase
 from .harness import PACKAGE, TIMEOUT, nodes
@@ -108,20 +109,19 @@ class PhononTest(EventsCase):
             cache.expire_all()
             self.assertEqual(stored, want)
 
-    def test_threads_that_end_one_update_merge_it_once(self) -> None:
-        update = self.event(self.process())
-        other = threading.Thread(target=update.end_session)
-        create = Events._new_delivery
+    def test_calls_that_end_one_update_at_once_merge_it_once(self) -> None:
+        process, cache = self.process(), phonond.LruCache()
+        cache.set("x", self.event(process))
 
-        def create_slowly(self: Events) -> Any:
-            if other.ident is None:
-                other.start()
-                other.join(0.2)  # it would end by then if it did not wait
-            return create(self)
-        with mock.patch.object(Events, "_new_delivery", create_slowly):
+        def create_late(update: Events, outbox: Any) -> Delivery:
+            patch.stop()
+            update.end_session()  # as another thread or a signal handler might
+            return Delivery(update, outbox)
+        for update in cache.pop("x"), self.event(process):
+            patch = mock.patch("phonond.update.Delivery", create_late)
+            patch.start()
             update.end_session()
-        other.join(TIMEOUT)
-        self.assertEqual(self.docs(), [{"n": 1}])
+        self.assertEqual(self.docs(), [{"n": 1}] * 2)
 
     def test_force_expiry_executes_despite_other_references(self) -> None:
         self.event(self.process(), init_cache=True)
