@@ -31,7 +31,7 @@ def pack(connection: Connection, commands: Sequence[Sequence[Any]]) -> List[byte
             elif kind is int:
                 words.append(b"%d" % each)
             else:
-                words.append(encoder.encode(each))
+                words.append(bytes(encoder.encode(each)))  # the length of a memoryview need not be in bytes
 
         if max(map(len, words)) >= CHUNK_BYTES:  # redis-py avoids copying large values
             chunks += [b"".join(parts), *connection.pack_command(*words)]
