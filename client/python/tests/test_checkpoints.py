@@ -5,7 +5,7 @@ import json
 import random
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter, deque, namedtuple
 from contextlib import suppress
 from typing import Any, List
 from unittest import mock
@@ -18,6 +18,8 @@ from phonond.fields import ID, Diff, Sum
 from .events import Events, EventsCase, PickledEvents, executed
 from .faults import Interrupter
 from .harness import until
+
+Seen = namedtuple("Seen", "pages")
 
 
 class OwnJson(phonond.Update):
@@ -174,11 +176,20 @@ class CheckpointsTest(EventsCase):
 
     def test_lists_in_a_tuple_may_serve_several_updates(self) -> None:
         kind = self.kind(merge=lambda update, other: update.doc["seen"][0].extend(other.doc["seen"][0]))
-        process, one = self.process(), {"seen": (["a"],)}
-        for _ in range(3):
-            self.cache.set("x", self.event(process, kind=kind, doc=one))
+        process = self.process()
+        for seen in (["a"],), Seen(["a"]):
+            for _ in range(3):
+                self.cache.set("x", self.event(process, kind=kind, doc={"seen": seen}))
+            self.cache.expire_all()
+            self.assertEqual((seen, self.docs()[-1]), ((["a"],), {"seen": (["a"] * 3,)}))
+
+    def test_local_attribute_may_contain_itself(self) -> None:
+        update = self.event(self.process())
+        update._context = []
+        update._context.append(("parent", update._context))
+        self.checkpoint(update)
         self.cache.expire_all()
-        self.assertEqual((one, self.docs()), ({"seen": (["a"],)}, [{"seen": (["a"] * 3,)}]))
+        self.assertEqual(self.docs(), [{"n": 1}])
 
     def test_small_change_of_a_large_float_is_merged(self) -> None:
         def merge(update: Any, other: Any) -> None:

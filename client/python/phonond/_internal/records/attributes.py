@@ -1,6 +1,7 @@
 """Classifies and copies the attributes of an update."""
 
 import copy
+import operator
 from collections import deque
 from datetime import date, time, timedelta
 from enum import Enum
@@ -32,13 +33,23 @@ def unshared(value: Any) -> Any:
     """Copies containers, but not the objects in them, which may be messages to acknowledge."""
     if type(value) is dict and _FLAT.issuperset(map(type, value.values())):  # set copies most docs
         return value.copy()
-    if type(value) is tuple:
-        return tuple(map(unshared, value))
+    return _unshared(value, {})
+
+
+def _unshared(value: Any, parents: Dict[int, Any]) -> Any:
+    """parents has the copies of the containers that value is in, by id, because it may be one of them."""
+    if isinstance(value, tuple):
+        items = [_unshared(each, parents) for each in value]
+        return value if all(map(operator.is_, items, value)) else tuple.__new__(type(value), items)
     if not isinstance(value, CONTAINERS):
         return value
+    if id(value) in parents:
+        return parents[id(value)]
+
     result: Any = copy.copy(value)
-    if isinstance(value, (dict, list)):
+    if isinstance(value, (dict, list)) and result is not value:  # an immutable subclass is its own copy
+        parents = {**parents, id(value): result}
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            if type(each) not in _FLAT:
-                result[key] = unshared(each)
+            if type(each) not in _FLAT and (own := _unshared(each, parents)) is not each:
+                result[key] = own
     return result

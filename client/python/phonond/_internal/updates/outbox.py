@@ -13,7 +13,7 @@ from ..jobs.job import Job, Watch
 from ..jobs.scheduler import LONGEST_BACKOFF, JobFailures, Scheduler, reentrant, unconfirmed
 from ..records.records import Classes
 from ..runtime import forks
-from ..runtime.claims import Claim, Mutex, held_by_interrupted_call
+from ..runtime.claims import Claim, held_by_interrupted_call
 from ..runtime.clock import Backoff, now
 from ..sessions import exits
 from ..sessions.session import Session
@@ -49,7 +49,6 @@ class Outbox:
         self._active: Dict[Delivery, None] = {}  # deliveries that may need background work
         self.given_up: List[Delivery] = []  # deliveries with Outcome.UNKNOWN that belong to no cache
         self._lost_at_exit: List[str] = []  # the resources of lost changes that no caller is left to hear of
-        self.creating = Mutex()  # held while an update gets its delivery
         self._sealed = False  # whether close has started its final flush
 
     _forked = _reset  # the parent process owns the updates and merges them
