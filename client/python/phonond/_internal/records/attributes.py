@@ -38,7 +38,7 @@ def unshared(value: Any) -> Any:
 
 def _unshared(value: Any, parents: Dict[int, Any]) -> Any:
     """parents has the copies of the containers that value is in, by id, because it may be one of them."""
-    if isinstance(value, tuple):
+    if isinstance(value, tuple) and _has_only_items(value):
         items = [_unshared(each, parents) for each in value]
         return value if all(map(operator.is_, items, value)) else tuple.__new__(type(value), items)
     if not isinstance(value, CONTAINERS):
@@ -53,3 +53,8 @@ def _unshared(value: Any, parents: Dict[int, Any]) -> Any:
             if type(each) not in _FLAT and (own := _unshared(each, parents)) is not each:
                 result[key] = own
     return result
+
+
+def _has_only_items(value: Any) -> bool:
+    """Whether a tuple is an ordinary or a named one, without attributes that a new one would lack."""
+    return type(value) is tuple or hasattr(value, "_fields") and not getattr(value, "__dict__", None)
