@@ -52,6 +52,20 @@ func (t *trial) recounted(ctx context.Context) error {
 	if err := t.quitWorkers(ctx); err != nil {
 		return err
 	}
+	if err := t.countAgain(); err != nil {
+		return err
+	}
+	contents, err := t.db.contents(ctx)
+	if err := errors.Join(err, t.eachWorker((*worker).start)); err != nil {
+		return err
+	}
+	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
+}
+
+// countAgain keeps the readers idle: one that notices the loss declares the aggregator with CONFIRM, which stops sources.
+func (t *trial) countAgain() error {
+	t.readers.reading.Lock()
+	defer t.readers.reading.Unlock()
 	for _, command := range [][]string{
 		{"FLUSHDB"},
 		{"AGG.DECLARE", t.name, "n", "sum", "total", "sum"},
@@ -61,11 +75,7 @@ func (t *trial) recounted(ctx context.Context) error {
 			return err
 		}
 	}
-	contents, err := t.db.contents(ctx)
-	if err := errors.Join(err, t.eachWorker((*worker).start)); err != nil {
-		return err
-	}
-	return t.refuseAndResolve(ctx, foreign, contents, "--replay")
+	return nil
 }
 
 // storingPoints are before a worker has read its rows, before its commit, and after it. Their number has no common
